@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep_until};
 use super::output::{Lines, OnLine, Output, Stream};
 use crate::host::postgres::held::Hold;
 
-/// Time that descendants outside of a program's group may keep its output open.
+/// Time that descendants outside of a program's group may keep its output open. What has been written by then is read,
+/// however long that takes.
 const PIPES_AFTER_END: Duration = Duration::from_millis(500);
 
 /// A process group that is killed when this value is dropped.
@@ -58,6 +59,7 @@ pub(super) async fn watch(
     let hold = child.id().and_then(|pid| Hold::open(pid as i32).ok().flatten());
     // Set when the program ends: whatever its descendants say does not move it.
     let mut closes_at = None;
+    let mut is_closed = false;
     while !(stdout.done && stderr.done) {
         let (stream, line) = tokio::select! {
             line = stdout.next(), if !stdout.done => (Stream::Stdout, line),
@@ -67,13 +69,18 @@ pub(super) async fn watch(
                 closes_at = Some(Instant::now() + PIPES_AFTER_END);
                 continue;
             }
-            () = sleep_until(closes_at.unwrap_or_else(Instant::now)), if closes_at.is_some() => {
-                break;
+            () = sleep_until(closes_at.unwrap_or_else(Instant::now)), if closes_at.is_some() && !is_closed => {
+                stdout.end_after_present();
+                stderr.end_after_present();
+                is_closed = true;
+                continue;
             }
         };
         if let Some(line) = line {
             output.take(stream, &line, on_line);
         }
+        // One read may bring thousands of lines, and each is searched for secrets: other work gets its turn between them.
+        tokio::task::coop::consume_budget().await;
     }
     if closes_at.is_none() && hold.is_some() {
         gone(hold.as_ref()).await;

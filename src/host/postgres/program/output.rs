@@ -1,5 +1,6 @@
 //! The output of a program: its lines as they arrive, and the part of them that is kept.
 use std::collections::VecDeque;
+use std::os::fd::AsFd;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
@@ -72,13 +73,23 @@ pub(super) struct Lines<R> {
     reader: Option<BufReader<R>>,
     partial: Vec<u8>,
     ready: VecDeque<String>,
+    /// Bytes that are still read; `None`: all, until the pipe is closed.
+    bytes_left: Option<usize>,
     /// There are no more.
     pub(super) done: bool,
 }
 
-impl<R: AsyncRead + Unpin> Lines<R> {
-    /// Reads to the end, and keeps nothing.
+impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
+    /// Ends the lines with what has been written so far, though the pipe stays open.
+    pub(super) fn end_after_present(&mut self) {
+        let Some(reader) = &self.reader else { return };
+        let in_pipe = rustix::io::ioctl_fionread(reader.get_ref()).unwrap_or_default();
+        self.bytes_left = Some(reader.buffer().len() + in_pipe as usize);
+    }
+
+    /// Reads until the pipe is closed, and keeps nothing.
     pub(super) async fn drain(&mut self) {
+        (self.bytes_left, self.done) = (None, self.reader.is_none());
         while !self.done {
             self.next().await;
             self.ready.clear();
@@ -86,8 +97,8 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     }
 
     pub(super) fn new(pipe: Option<R>) -> Self {
-        let done = pipe.is_none();
-        Lines { reader: pipe.map(BufReader::new), partial: vec![], ready: VecDeque::new(), done }
+        let (done, reader) = (pipe.is_none(), pipe.map(BufReader::new));
+        Lines { reader, partial: vec![], ready: VecDeque::new(), bytes_left: None, done }
     }
 
     /// The next line; `None` when there is none yet or no more. Safe to cancel.
@@ -96,14 +107,15 @@ impl<R: AsyncRead + Unpin> Lines<R> {
             return Some(line);
         }
         let reader = self.reader.as_mut()?;
-        let bytes = match reader.fill_buf().await {
-            Ok(bytes) if !bytes.is_empty() => bytes,
-            _ => {
-                self.done = true;
-                let rest = std::mem::take(&mut self.partial);
-                return (!rest.is_empty()).then(|| text(&rest));
-            }
+        let bytes = match self.bytes_left {
+            Some(0) => &[],
+            _ => reader.fill_buf().await.unwrap_or_default(),
         };
+        if bytes.is_empty() {
+            self.done = true;
+            let rest = std::mem::take(&mut self.partial);
+            return (!rest.is_empty()).then(|| text(&rest));
+        }
         for byte in bytes {
             if matches!(byte, b'\n' | b'\r') {
                 self.ready.push_back(text(&self.partial));
@@ -114,6 +126,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         }
         let len = bytes.len();
         reader.consume(len);
+        self.bytes_left = self.bytes_left.map(|left| left.saturating_sub(len));
         self.ready.pop_front()
     }
 }

@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
 use super::*;
 
 #[test]
@@ -35,4 +37,48 @@ fn an_account_with_a_name_keeps_it() {
     let own = rustix::process::geteuid().as_raw();
     let program = Program::new("id", Path::new("/"), None).with_account_name();
     assert!(program.uid_map.is_none() || Account::by_uid(own).is_err());
+}
+
+/// A callback that printed without end kept the thread of all flows for seconds at a time: no timeout came, and
+/// PostgreSQL was not polled.
+#[tokio::test]
+async fn a_flood_of_output_leaves_other_work_its_turns() {
+    let in_a_row = Arc::new(AtomicUsize::new(0));
+    let (other, mut longest) = (in_a_row.clone(), 0);
+    tokio::spawn(async move {
+        loop {
+            other.store(0, SeqCst);
+            tokio::task::yield_now().await;
+        }
+    });
+    let mut count = |_, _: &str| {
+        longest = longest.max(in_a_row.fetch_add(1, SeqCst) + 1);
+        false
+    };
+    shell("yes | head -n 5000").run_with(&mut count).await.expect("it runs");
+    assert!((1..500).contains(&longest), "{longest} lines in one turn");
+}
+
+/// On a busy machine the time for its descendants may be over before its own lines are read. The last of them say why
+/// it failed, or are a part of what is parsed.
+#[tokio::test]
+async fn all_output_of_a_program_that_has_ended_is_read() {
+    let mut slowly = |_, _: &str| {
+        std::thread::sleep(Duration::from_millis(1));
+        false
+    };
+    let output = shell("seq 2000").run_with(&mut slowly).await.expect("it runs");
+    assert_eq!(output.stdout.lines().last(), Some("2000"));
+}
+
+/// Its pipe is never empty, and never closed.
+#[tokio::test]
+async fn a_descendant_that_floods_holds_up_no_end() {
+    let program = shell("timeout 60 yes & echo started >&2").leaves_background();
+    let output = program.timeout(Duration::from_secs(50)).run().await.expect("it ends");
+    assert_eq!(output.tail.last().map(String::as_str), Some("started"));
+}
+
+fn shell(script: &str) -> Program {
+    Program::new("sh", Path::new("/"), None).args(["-c", script])
 }
