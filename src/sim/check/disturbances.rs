@@ -43,11 +43,18 @@ fn is_disturbed(world: &World) -> bool {
     let is_cut_off = |at: usize| {
         network.is_asleep(at) || (0..hosts.len()).any(|other| !network.reaches(at, other))
     };
-    let is_hit = hosts.iter().any(|host| is_cut_off(host.at) || is_in_trouble(host, ctx.now));
+    let is_hit = hosts.iter().any(|host| is_cut_off(host.at) || is_in_trouble(host, ctx.now))
+        || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
     let is_ordered = world.checks.state.as_ref().is_none_or(has_orders);
     // What becomes of a standby cluster is decided elsewhere, too.
     is_hit || is_lossy || is_ordered || ctx.plan.standby || !network.streams(ctx.now)
+}
+
+/// The lease is that of a state directory which is lost. Its PostgreSQL may go on until the lease has run out.
+fn holder_is_gone(world: &World) -> bool {
+    let lease = world.checks.state.as_ref().and_then(|state| state.lease.as_ref());
+    lease.is_some_and(|lease| world.hosts.iter().all(|host| host.raft_id != lease.holder))
 }
 
 /// An operator's order for the cluster waits, or is being carried out.
