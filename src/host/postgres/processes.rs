@@ -86,10 +86,13 @@ fn environment(pid: i32) -> Result<Vec<u8>, Problem> {
 }
 
 /// True for a process that has an environment, or is about to get one. Zombies and the kernel's own have no memory.
+///
+/// While the kernel lays out the environment of a new program, that ends where it begins, as an empty one does; the
+/// address of the code is 0 until after that. All fields are of one read: the next may be of another program.
 fn has_environment(pid: i32) -> Result<bool, Problem> {
-    let field = |number| Ok::<u64, Problem>(stat_field(pid, number)?.unwrap_or(0));
-    let [memory, begin, end] = [23, 50, 51];
-    Ok(field(memory)? > 0 && (field(end)? == 0 || field(begin)? != field(end)?))
+    let Some(stat) = read(pid, "stat")? else { return Ok(false) };
+    let [memory, code, begin, end] = [23, 26, 50, 51].map(|at| field_of::<u64>(pid, &stat, at));
+    Ok(memory? > 0 && (code? == 0 || begin? != end?))
 }
 
 /// A file of `/proc/PID`. `None`: the process has ended, or it has other or more rights than this
@@ -234,11 +237,14 @@ pub(super) fn parent(pid: i32) -> Result<Option<i32>, Problem> {
 
 /// A number of /proc/PID/stat, counted from 1 as its manual page does; from 4 on.
 fn stat_field<T: std::str::FromStr>(pid: i32, number: usize) -> Result<Option<T>, Problem> {
-    let Some(stat) = read(pid, "stat")? else { return Ok(None) };
-    let stat = String::from_utf8_lossy(&stat);
+    read(pid, "stat")?.map(|stat| field_of(pid, &stat, number)).transpose()
+}
+
+fn field_of<T: std::str::FromStr>(pid: i32, stat: &[u8], number: usize) -> Result<T, Problem> {
+    let stat = String::from_utf8_lossy(stat);
     let after_name = stat.rsplit_once(')').map(|(_, after)| after).unwrap_or_default();
     let field = after_name.split_whitespace().nth(number - 3).and_then(|text| text.parse().ok());
-    field.map(Some).ok_or_else(|| problem!("/proc/{pid}/stat has no field {number}"))
+    field.ok_or_else(|| problem!("/proc/{pid}/stat has no field {number}"))
 }
 
 /// Programs that carry `mark` but were started by an earlier life of the daemon.

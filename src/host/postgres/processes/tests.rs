@@ -39,9 +39,12 @@ fn a_process_that_begins_its_program_is_known_by_its_mark() {
     let again = "exec /bin/sh -c \"$AGAIN\"";
     let mut begins = std::process::Command::new("/bin/sh");
     begins.args(["-c", again]).env_clear().env("AGAIN", again).env(MARK, "here");
+    // The kernel takes the longer for them.
+    begins.envs((0..500).map(|number| (format!("V{number}"), "")));
     let mut begins = begins.spawn().expect("it runs");
     let (pid, begun) = (begins.id().cast_signed(), Instant::now());
-    let is_known = || environment(pid).is_ok_and(|found| has(&found, &format!("{MARK}=here")));
+    let is_marked = || environment(pid).is_ok_and(|found| has(&found, &format!("{MARK}=here")));
+    let is_known = || is_marked() && (0..20).all(|_| has_environment(pid) == Ok(true));
     let mut stays = true;
     while stays && begun.elapsed() < Duration::from_millis(300) {
         stays = is_known();
