@@ -111,7 +111,7 @@ async fn a_promoted_standby_cluster_waits_for_files_on_their_way() {
         server.watch_postmaster().await.expect("it ran");
         std::fs::remove_file(&half).expect("it was there");
     };
-    let promotion = execute(site.0.clone(), Operation::Promote { timeline: 0 });
+    let promotion = Box::pin(execute(site.0.clone(), Operation::Promote { timeline: 0 }));
     let both = async { tokio::join!(promotion, come_whole) };
     let (promoted, ()) = tokio::time::timeout(LONG, both).await.expect("in time");
     promoted.expect("promoted");

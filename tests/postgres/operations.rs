@@ -72,7 +72,8 @@ impl Site for Real {
         let began = Instant::now();
         loop {
             eprintln!("{operation:?}"); // shown where the contract is broken
-            let work = execute(self.0.clone(), operation.clone());
+            // Unoptimised code has a copy of this large future on its stack for each operation of a test.
+            let work = Box::pin(execute(self.0.clone(), operation.clone()));
             let done = tokio::time::timeout(LONG, work).await;
             let done = done.map_err(|_| String::from("it does not end"))?;
             // On a busy machine that takes longer than Surus waits: its flows order it again, too.
