@@ -320,7 +320,8 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
     let lies = script(dir.path(), "lies", "exit 0");
     let fails = script(dir.path(), "fails", "echo why it failed >&2; exit 3");
     let dies = script(dir.path(), "dies", "kill -9 $$");
-    let flood = "yes a flood of words | head -c 5000000; echo the last word >&2; exit 4";
+    // More than is kept, and no more than a debug build searches for secrets within method_timeout.
+    let flood = "yes a flood of words | head -c 1100000; echo the last word >&2; exit 4";
     let floods = script(dir.path(), "floods", flood);
     let hangs = script(dir.path(), "hangs", "sleep 1000");
     let child = format!("setsid sleep 1007 & echo $! > {}; exit 5", dir_of("child"));
