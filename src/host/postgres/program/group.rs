@@ -62,16 +62,16 @@ pub(super) async fn watch(
     let mut is_closed = false;
     while !(stdout.done && stderr.done) {
         let (stream, line) = tokio::select! {
-            line = stdout.next(), if !stdout.done => (Stream::Stdout, line),
-            line = stderr.next(), if !stderr.done => (Stream::Stderr, line),
+            line = stdout.next(), if !stdout.done => (Stream::Stdout, line?),
+            line = stderr.next(), if !stderr.done => (Stream::Stderr, line?),
             () = gone(hold.as_ref()), if closes_at.is_none() => {
                 group.leader_ended();
                 closes_at = Some(Instant::now() + PIPES_AFTER_END);
                 continue;
             }
             () = sleep_until(closes_at.unwrap_or_else(Instant::now)), if closes_at.is_some() && !is_closed => {
-                stdout.end_after_present();
-                stderr.end_after_present();
+                stdout.end_after_present()?;
+                stderr.end_after_present()?;
                 is_closed = true;
                 continue;
             }

@@ -1,5 +1,6 @@
 //! The output of a program: its lines as they arrive, and the part of them that is kept.
 use std::collections::VecDeque;
+use std::io;
 use std::os::fd::AsFd;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -81,17 +82,20 @@ pub(super) struct Lines<R> {
 
 impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
     /// Ends the lines with what has been written so far, though the pipe stays open.
-    pub(super) fn end_after_present(&mut self) {
-        let Some(reader) = &self.reader else { return };
-        let in_pipe = rustix::io::ioctl_fionread(reader.get_ref()).unwrap_or_default();
+    ///
+    /// # Errors
+    /// The kernel does not say how much that is.
+    pub(super) fn end_after_present(&mut self) -> io::Result<()> {
+        let Some(reader) = &self.reader else { return Ok(()) };
+        let in_pipe = rustix::io::ioctl_fionread(reader.get_ref())?;
         self.bytes_left = Some(reader.buffer().len() + in_pipe as usize);
+        Ok(())
     }
 
-    /// Reads until the pipe is closed, and keeps nothing.
+    /// Reads until the pipe is closed or fails, and keeps nothing.
     pub(super) async fn drain(&mut self) {
         (self.bytes_left, self.done) = (None, self.reader.is_none());
-        while !self.done {
-            self.next().await;
+        while !self.done && self.next().await.is_ok() {
             self.ready.clear();
         }
     }
@@ -102,19 +106,22 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
     }
 
     /// The next line; `None` when there is none yet or no more. Safe to cancel.
-    pub(super) async fn next(&mut self) -> Option<String> {
+    ///
+    /// # Errors
+    /// The pipe cannot be read. That is not its end: there may be more.
+    pub(super) async fn next(&mut self) -> io::Result<Option<String>> {
         if let Some(line) = self.ready.pop_front() {
-            return Some(line);
+            return Ok(Some(line));
         }
-        let reader = self.reader.as_mut()?;
+        let Some(reader) = self.reader.as_mut() else { return Ok(None) };
         let bytes = match self.bytes_left {
             Some(0) => &[],
-            _ => reader.fill_buf().await.unwrap_or_default(),
+            _ => reader.fill_buf().await?,
         };
         if bytes.is_empty() {
             self.done = true;
             let rest = std::mem::take(&mut self.partial);
-            return (!rest.is_empty()).then(|| text(&rest));
+            return Ok((!rest.is_empty()).then(|| text(&rest)));
         }
         for byte in bytes {
             if matches!(byte, b'\n' | b'\r') {
@@ -127,7 +134,7 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
         let len = bytes.len();
         reader.consume(len);
         self.bytes_left = self.bytes_left.map(|left| left.saturating_sub(len));
-        self.ready.pop_front()
+        Ok(self.ready.pop_front())
     }
 }
 
@@ -164,6 +171,15 @@ mod tests {
         assert_eq!((output.tail.len(), &*output.tail[0]), (TAIL_LINES, "error 0"));
         output.take(Stream::Stderr, "the end", &mut |_, _| true);
         assert_eq!((&*output.tail[0], &*output.tail[last]), ("error 1", "the end"));
+    }
+
+    /// Output that is cut off would be parsed as if it were whole.
+    #[tokio::test]
+    async fn a_pipe_that_cannot_be_read_has_not_ended() {
+        let directory = tokio::fs::File::open("/").await.expect("it opens");
+        let mut lines = Lines::new(Some(directory));
+        assert!(lines.end_after_present().is_err());
+        assert!(lines.next().await.is_err() && !lines.done);
     }
 
     /// Lines are logged, and the tail is shown by REST.
