@@ -1,4 +1,5 @@
 //! What a cluster costs: processor, memory and log entries when idle, and a copy of a member.
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -9,6 +10,8 @@ use super::process;
 use super::sql::{PASSWORD, Sql};
 
 const IDLE: Duration = Duration::from_secs(60);
+/// Time between two looks at the lease.
+const LOOK: Duration = Duration::from_millis(100);
 /// Rows of the replica build's table; about 1 GiB on disk.
 const BIG_ROWS: u32 = 950_000;
 /// Moves the permanent slots, as their consumers would; nothing is written where there are none.
@@ -41,10 +44,10 @@ pub fn idle(cluster: &mut Cluster) -> String {
 }
 
 /// How near a leader comes to the end of its lease while clients write as fast as they can.
-pub fn full_load(cluster: &mut Cluster) -> String {
+pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
     let (leader, load) = (cluster.leader(), Load::start(cluster));
-    let until = Instant::now() + IDLE;
-    let mut left_ms = u64::MAX;
+    let until = Instant::now() + Duration::from_secs(60 * minutes);
+    let (mut left_ms, mut epochs) = (u64::MAX, BTreeSet::new());
     while Instant::now() < until {
         let dump = cluster.nodes[leader].dump().unwrap_or_default();
         if let (Some(deadline), Some(now)) =
@@ -52,11 +55,14 @@ pub fn full_load(cluster: &mut Cluster) -> String {
         {
             left_ms = left_ms.min(deadline.saturating_sub(now));
         }
-        std::thread::sleep(Duration::from_millis(20));
+        epochs.extend(dump["lease"]["epoch"].as_u64());
+        std::thread::sleep(LOOK);
     }
     let stays = cluster.writable() == Some(leader);
     let figures = load.stop(Duration::ZERO);
-    format!("{figures}; at least {left_ms} ms left of the lease, the same leader: {stays}")
+    format!(
+        "{figures}; at least {left_ms} ms left of the lease, epochs {epochs:?}, the same leader: {stays}"
+    )
 }
 
 fn of_surus(cluster: &Cluster, k: usize) -> Vec<i32> {

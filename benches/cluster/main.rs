@@ -26,6 +26,7 @@ mod cost;
 mod load;
 mod quorum;
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -49,27 +50,21 @@ struct Arguments {
     slots: usize,
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// bring_up, switchover, postmaster_kill, daemon_kill, node_death, node_death_loaded, daemon_freeze,
-    /// idle, full_load, replica_build, quorum; all of them unless some are named
+    /// Length of full_load
+    #[arg(long, default_value_t = 1)]
+    minutes: u64,
+    /// The daemon that is measured, instead of this build's
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// bring_up, switchover, switchover_loaded, postmaster_kill, daemon_kill, node_death, node_death_loaded,
+    /// daemon_freeze, idle, full_load, replica_build, quorum; all of them unless some are named
     scenarios: Vec<String>,
     #[arg(long, hide = true)]
     bench: bool,
 }
 
-type Scenario = fn(&mut Cluster) -> String;
-
-const SCENARIOS: [(&str, Scenario); 10] = [
-    ("switchover", switchover),
-    ("postmaster_kill", postmaster_kill),
-    ("daemon_kill", daemon_kill),
-    ("node_death", node_death),
-    ("node_death_loaded", node_death_loaded),
-    ("daemon_freeze", daemon_freeze),
-    ("idle", cost::idle),
-    ("full_load", cost::full_load),
-    ("replica_build", cost::replica_build),
-    ("quorum", quorum::against_on),
-];
+/// What is measured: its name, whether it is repeated `--runs` times, and what says the result.
+type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 
 fn main() {
     let arguments = Arguments::parse();
@@ -89,11 +84,22 @@ fn main() {
         cluster = bring_up(&arguments);
     }
     let Some(mut cluster) = cluster else { return };
-    for (name, scenario) in SCENARIOS.into_iter().filter(|(name, _)| wanted(name)) {
-        let repeats =
-            ["switchover", "postmaster_kill", "daemon_kill", "node_death", "node_death_loaded"];
-        let once = !repeats.contains(&name);
-        for _ in 0..if once { 1 } else { arguments.runs } {
+    let full_load = |cluster: &mut Cluster| cost::full_load(cluster, arguments.minutes);
+    let scenarios: [Scenario; 11] = [
+        ("switchover", true, &switchover),
+        ("switchover_loaded", true, &switchover_loaded),
+        ("postmaster_kill", true, &postmaster_kill),
+        ("daemon_kill", true, &daemon_kill),
+        ("node_death", true, &node_death),
+        ("node_death_loaded", true, &node_death_loaded),
+        ("daemon_freeze", false, &daemon_freeze),
+        ("idle", false, &cost::idle),
+        ("full_load", false, &full_load),
+        ("replica_build", false, &cost::replica_build),
+        ("quorum", false, &quorum::against_on),
+    ];
+    for (name, is_repeated, scenario) in scenarios.into_iter().filter(|(name, ..)| wanted(name)) {
+        for _ in 0..if is_repeated { arguments.runs } else { 1 } {
             println!("{name}: {}", scenario(&mut cluster));
             cluster.wait_settled(120);
         }
@@ -119,6 +125,9 @@ fn configuration(arguments: &Arguments) -> Value {
 fn bring_up(arguments: &Arguments) -> Option<Cluster> {
     let (ttl_s, file) = (arguments.ttl.unwrap_or_default(), configuration(arguments));
     let mut cluster = Cluster::plan(Spec { ttl_s, file, ..Spec::default() })?;
+    if let Some(program) = &arguments.program {
+        cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(program));
+    }
     let began = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
     cluster.wait_writable(60);
@@ -166,6 +175,19 @@ fn switchover(cluster: &mut Cluster) -> String {
         assert_eq!(code, 0, "{text}");
     });
     told(&seen)
+}
+
+/// The same while clients write as fast as they can: the shutdown checkpoint has more to do.
+fn switchover_loaded(cluster: &mut Cluster) -> String {
+    under_load(cluster, switchover)
+}
+
+fn under_load(cluster: &mut Cluster, scenario: fn(&mut Cluster) -> String) -> String {
+    let load = Load::start(cluster);
+    std::thread::sleep(Duration::from_secs(3));
+    let told = scenario(cluster);
+    let figures = load.stop(Duration::ZERO);
+    format!("{told}; {figures}")
 }
 
 fn postmaster_kill(cluster: &mut Cluster) -> String {
@@ -221,11 +243,7 @@ fn node_death(cluster: &mut Cluster) -> String {
 
 /// The same while clients write as fast as they can, also when the old leader is back.
 fn node_death_loaded(cluster: &mut Cluster) -> String {
-    let load = Load::start(cluster);
-    std::thread::sleep(Duration::from_secs(3));
-    let told = node_death(cluster);
-    let figures = load.stop(Duration::ZERO);
-    format!("{told}; {figures}")
+    under_load(cluster, node_death)
 }
 
 fn daemon_freeze(cluster: &mut Cluster) -> String {
