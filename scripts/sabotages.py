@@ -405,8 +405,8 @@ SABOTAGES = [
         ("src/pure/cluster/eligibility/position.rs",
          "if !may_lag && lag_bytes > election.dynamic.maximum_lag_on_failover {", "if false {")]),
     ("what a new leader lacks is counted from where it is now", "timeline", "P2", [
-        ("src/pure/cluster/loss.rs", "Some(Switch { timeline, at })\n}",
-         "Some(Switch { timeline, at: at.max(leader.position) })\n}")]),
+        ("src/pure/cluster/loss.rs", "known.kept(end.timeline, end.at)?;",
+         "known.kept(end.timeline, end.at)?; let at = at.max(leader.position);")]),
     # ---- the synchronous set
     ("the old synchronous set outlives a grant", "sync", "P2", [
         (APPLY, "            self.name_synchronous_leader(copy, timeline);\n", "")]),

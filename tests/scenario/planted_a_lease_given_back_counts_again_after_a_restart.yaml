@@ -1,0 +1,67 @@
+scenario: >-
+  Breaks P7 with the planted fault `a lease given back counts again after a restart`.
+source: scripts/sabotage --keep
+cluster:
+  seed: 5
+  nodes: 3
+  config:
+    ttl: 30
+    loop_wait: 1
+    retry_timeout: 1
+    maximum_lag_on_failover: 960
+    synchronous_mode: false
+    synchronous_mode_strict: false
+    synchronous_node_count: 1
+  methods:
+  - initdb
+  has_script: true
+  use_pg_rewind: true
+  pre_promote: true
+  has_tool: false
+  watchdog: false
+  has_consumer: false
+  one_disk: false
+  witnesses: 0
+  voters_max: 5
+  adopts: nothing
+  look_ms_max: 0
+  reload_ms_max: 0
+  operation_ms_max: 25
+  wal_flush_ms_max: 5
+  ppm:
+  - 0
+  - 0
+  - 0
+  link_profile:
+    delay_min: 1
+    delay_max: 4
+    lost: 0
+    doubled: 0
+    late: 0
+  operations_fail: 0
+  flush_ms_max: 8
+  start_ms_max: 800
+  copy_ms_max: 1500
+  stream_ms_max: 40
+  write_ms_max: 120
+  heal_at: 46296
+story:
+- at_ms: 5512
+  fault:
+    kill_daemon:
+      target: n2
+      back_ms: 30604
+- at_ms: 15382
+  fault:
+    freeze:
+      target: arbiter
+      ms: 104232
+- at_ms: 19485
+  fault:
+    remove_data:
+      target: leader
+- at_ms: 45313
+  fault:
+    stop:
+      target: leader
+      ms: 10982

@@ -1,0 +1,52 @@
+scenario: >-
+  Breaks P1 with the planted fault `a lease that was given up counts again`.
+source: scripts/sabotage --keep
+cluster:
+  seed: 48
+  nodes: 3
+  config:
+    ttl: 30
+    loop_wait: 1
+    retry_timeout: 1
+  methods:
+  - initdb
+  has_script: true
+  use_pg_rewind: true
+  pre_promote: false
+  has_tool: false
+  watchdog: false
+  has_consumer: false
+  one_disk: false
+  witnesses: 0
+  voters_max: 5
+  adopts: nothing
+  look_ms_max: 0
+  reload_ms_max: 0
+  operation_ms_max: 25
+  wal_flush_ms_max: 0
+  ppm:
+  - 0
+  - 0
+  - 0
+  link_profile:
+    delay_min: 1
+    delay_max: 4
+    lost: 0
+    doubled: 0
+    late: 0
+  operations_fail: 0
+  flush_ms_max: 8
+  start_ms_max: 800
+  copy_ms_max: 1500
+  stream_ms_max: 40
+  write_ms_max: 30
+  heal_at: 162901
+story:
+- at_ms: 14122
+  fault: switchover
+- at_ms: 15302
+  fault:
+    cut_one_way:
+      from: 2
+      to: 0
+      ms: 29313

@@ -1,0 +1,115 @@
+scenario: >-
+  Breaks P1 with the planted fault `guard stands down before the stop`.
+source: scripts/sabotage --keep
+cluster:
+  seed: 57
+  nodes: 3
+  config:
+    ttl: 3
+    loop_wait: 1
+    retry_timeout: 1
+    maximum_lag_on_failover: 1048576
+    synchronous_mode: quorum
+    member_slots_ttl: 20
+    slots:
+      archive:
+        type: physical
+    synchronous_mode_strict: false
+    synchronous_node_count: 1
+    failsafe_mode: true
+  methods:
+  - pitr
+  - initdb
+  has_script: true
+  use_pg_rewind: true
+  pre_promote: false
+  has_tool: false
+  watchdog: false
+  has_consumer: false
+  one_disk: false
+  witnesses: 2
+  voters_max: 5
+  adopts: nothing
+  look_ms_max: 0
+  reload_ms_max: 0
+  operation_ms_max: 2500
+  wal_flush_ms_max: 0
+  ppm:
+  - -4900
+  - 4900
+  - 4900
+  link_profile:
+    delay_min: 1
+    delay_max: 56
+    lost: 35
+    doubled: 27
+    late: 10
+  operations_fail: 0
+  flush_ms_max: 8
+  start_ms_max: 800
+  copy_ms_max: 1500
+  stream_ms_max: 15
+  write_ms_max: 400
+  heal_at: 47191
+story:
+- at_ms: 5180
+  fault:
+    sleep:
+      target: leader
+      ms: 5069
+- at_ms: 16719
+  fault:
+    patch:
+      maximum_lag_on_failover: 960
+- at_ms: 18408
+  fault:
+    kill_daemon:
+      target: leader
+      back_ms: 3438
+- at_ms: 18808
+  fault:
+    kill_daemon:
+      target: arbiter
+      back_ms: 1277
+- at_ms: 22773
+  fault:
+    patch:
+      maximum_lag_on_failover: 1048576
+      primary_start_timeout: 2
+- at_ms: 24232
+  fault:
+    fail_operations:
+      target: n0
+      count: 3
+- at_ms: 25173
+  fault:
+    patch:
+      primary_start_timeout: 2
+- at_ms: 25659
+  fault:
+    isolate:
+      target: n2
+      ms: 9000
+- at_ms: 25844
+  fault:
+    isolate:
+      target: n1
+      ms: 9000
+- at_ms: 26398
+  fault:
+    reinitialize:
+      target: n1
+- at_ms: 27051
+  fault:
+    cancel_build:
+      target: n1
+- at_ms: 41256
+  fault:
+    isolate:
+      target: n1
+      ms: 6000
+- at_ms: 41441
+  fault:
+    isolate:
+      target: n2
+      ms: 6000

@@ -1,0 +1,65 @@
+scenario: >-
+  Breaks P7 with the planted fault `the promise is not written down`.
+source: scripts/sabotage --keep
+cluster:
+  seed: 370
+  nodes: 5
+  config:
+    ttl: 30
+    loop_wait: 1
+    retry_timeout: 1
+    maximum_lag_on_failover: 1048576
+    synchronous_mode: true
+    member_slots_ttl: 20
+    slots:
+      archive:
+        type: physical
+    synchronous_mode_strict: true
+    synchronous_node_count: 1
+    failsafe_mode: true
+  methods:
+  - initdb
+  has_script: true
+  use_pg_rewind: true
+  pre_promote: false
+  has_tool: true
+  watchdog: false
+  has_consumer: false
+  one_disk: false
+  witnesses: 3
+  voters_max: 5
+  adopts: nothing
+  look_ms_max: 0
+  reload_ms_max: 0
+  operation_ms_max: 300
+  wal_flush_ms_max: 0
+  ppm:
+  - 0
+  - 0
+  - 0
+  - 0
+  - 0
+  link_profile:
+    delay_min: 1
+    delay_max: 21
+    lost: 39
+    doubled: 16
+    late: 17
+  operations_fail: 0
+  flush_ms_max: 8
+  start_ms_max: 800
+  copy_ms_max: 1500
+  stream_ms_max: 40
+  write_ms_max: 400
+  heal_at: 164322
+story:
+- at_ms: 8795
+  fault:
+    kill_daemon:
+      target: n4
+      back_ms: 10719
+- at_ms: 75250
+  fault:
+    wipe_state:
+      target: leader
+      ms: 82165
