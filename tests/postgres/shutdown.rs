@@ -87,6 +87,7 @@ async fn a_frozen_client_of_logical_decoding_holds_up_no_stop() {
 async fn a_frozen_receiver_of_wal_holds_up_no_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
+    wait_for_ever(&server).await;
     let to = remote(&server, "replicator");
     let passfile = server.state_dir.join("passfile");
     fs::write(&passfile, to.passfile).expect("written");
@@ -118,6 +119,7 @@ async fn a_frozen_replica_under_load_holds_up_no_stop() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let replica = place.replica("two", &server).await;
+    wait_for_ever(&server).await;
     let replays = "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn IS NOT NULL";
     while value(&server, replays).await != "1" {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -128,6 +130,12 @@ async fn a_frozen_replica_under_load_holds_up_no_stop() {
     sql(&server, "INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 50000)").await;
     let stopped = server.stop(StopMode::Fast, Some(LONG / 2)).await.expect("stop");
     assert!(stopped.clean && stopped.by < StoppedBy::Kill, "{stopped:?}");
+}
+
+/// By default PostgreSQL itself ends the walsender of a silent client after a minute, in time for these tests.
+async fn wait_for_ever(server: &surus::host::postgres::Server) {
+    sql(server, "ALTER SYSTEM SET wal_sender_timeout = 0").await;
+    sql(server, "SELECT pg_catalog.pg_reload_conf()").await;
 }
 
 async fn value(server: &surus::host::postgres::Server, text: &str) -> String {

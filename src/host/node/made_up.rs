@@ -16,6 +16,8 @@ use tokio::sync::{mpsc, watch};
 
 use crate::host::clock;
 use crate::host::consensus::Consensus;
+use crate::host::deadline::lock;
+use crate::host::guard::Guard;
 use crate::host::journal::Journal;
 use crate::host::node::NodeContext;
 use crate::host::node::context::{Asked, Guarding, Wake};
@@ -60,6 +62,16 @@ pub struct MadeUp {
 }
 
 impl MadeUp {
+    /// As [`MadeUp::new`], with programs, and a guard that is armed for the lease 3.
+    pub fn armed(more: &str) -> MadeUp {
+        let node = MadeUp::new(more);
+        node.install_programs();
+        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        *node.context.guarding.process.borrow_mut() = Some(guard);
+        lock(&node.context.guarding.deadline).epoch = 3;
+        node
+    }
+
     /// `more` are lines for the end of its file, in the section `postgresql`; `DIR` stands for its directory.
     pub fn new(more: &str) -> MadeUp {
         let dir = tempfile::tempdir().expect("a directory");

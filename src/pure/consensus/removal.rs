@@ -130,6 +130,23 @@ mod tests {
         assert_eq!(found(example(&["n3"], follows)), (true, true), "its leader changes no set");
     }
 
+    /// raft-rs lets a leader that has removed itself lead on, with no place in the group.
+    #[test]
+    fn an_arbiter_that_is_to_go_leaves_that_to_the_next() {
+        let is_proposed = |id: RaftId| {
+            let example = Example::of(ClusterState {
+                members: (1..=3).map(|id| (id, Member::default())).collect(),
+                removing: [(id, String::new())].into(),
+                removing_alive: [id].into(),
+                ..ClusterState::default()
+            });
+            let (ctx, mut raft) = (example.at(1_000), Raft::example(3));
+            let gossip = Gossip::with_answers(&ctx, &[2, 3]);
+            carry_out_removal(&ctx, &mut raft, &gossip, &mut Outbox::default())
+        };
+        assert_eq!([1, 3].map(is_proposed), [false, true]);
+    }
+
     /// Its Raft may be slow while its PostgreSQL writes.
     #[test]
     fn a_member_whose_facts_are_new_stays() {

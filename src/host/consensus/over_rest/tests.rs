@@ -79,6 +79,8 @@ async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
     node.handle(AskOverRest(other.context.config.clone()), &mut Context::new());
     node.over_rest.note(2, &PROMISED);
     node.ask_over_rest("n2:1", &PROMISE);
+    // A request leaves from a thread of its own.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     listener.set_nonblocking(true).expect("an option");
     assert!(listener.accept().is_err(), "it has answered the last request");
     listener.set_nonblocking(false).expect("an option");

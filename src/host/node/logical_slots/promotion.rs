@@ -147,6 +147,7 @@ mod tests {
     use super::*;
     use crate::host::node::logical_slots::tests::slot;
     use crate::host::node::made_up::MadeUp;
+    use crate::host::operations::promote::promote;
     use crate::host::postgres::made_up::answering;
 
     /// This replica has a copy of its leader's slot with which no consumer could go on.
@@ -199,6 +200,18 @@ mod tests {
         let anew = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
         let judged = judge(context, &server, &wanted(&context.dynamic()), &anew).await;
         assert!(!judged.expect("it is noted").is_lost("cdc"), "its consumer has made another one");
+    }
+
+    /// Spec: SL-48.
+    #[actix::test]
+    async fn a_promotion_begins_with_the_copies_that_are_not_ready() {
+        let node = MadeUp::armed("");
+        node.runs_at(answering(|_| vec![String::new()]).await);
+        copy_unready(&node, &node.context.server().expect("it has one")).await;
+        let slots = vec![slot("cdc")];
+        node.answer(SqlFacts { in_recovery: true, timeline: 1, slots, ..SqlFacts::default() });
+        promote(&node.context, 2).await.expect_err("no PostgreSQL is here");
+        assert!(known(&node.context).expect("it is noted").is_lost("cdc"));
     }
 
     /// It was taken for one that the consumer had made, and stayed.

@@ -25,20 +25,10 @@ async fn a_promotion_outlives_a_restart_of_the_daemon() {
     assert!(!waits(clock::now(), long).await, "its guard stops PostgreSQL");
 }
 
-/// A node whose guard is armed for the lease 3.
-fn armed(more: &str) -> MadeUp {
-    let node = MadeUp::new(more);
-    node.install_programs();
-    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
-    *node.context.guarding.process.borrow_mut() = Some(guard);
-    lock(&node.context.guarding.deadline).epoch = 3;
-    node
-}
-
 /// Its first writes would go by the settings of a standby.
 #[actix::test]
 async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
-    let node = armed("  parameters_primary: {work_mem: 9MB}\n");
+    let node = MadeUp::armed("  parameters_primary: {work_mem: 9MB}\n");
     promote(&node.context, 0).await.expect_err("no PostgreSQL is here");
     let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
     let conf = conf.expect("it is written");
@@ -48,7 +38,7 @@ async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
 /// They may have been replaced since the last look. Promise P3.
 #[actix::test]
 async fn data_of_another_cluster_are_not_promoted() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     node.lease(1);
     let refused = promote(&node.context, 0).await.expect_err("it is another cluster's");
     assert!(refused.says("it is not started"), "{refused}");
@@ -57,7 +47,7 @@ async fn data_of_another_cluster_are_not_promoted() {
 /// They would count, and lack the first commits, which wait for no standby. Promise P2.
 #[actix::test]
 async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     node.see(|view| {
         let (leader, sync_standby) = (view.own_name.clone(), vec![String::from("n2")]);
         view.cluster.revoked = vec![NodeKey([7; 32])];
@@ -71,7 +61,7 @@ async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
 /// Another leader may have begun it since. PostgreSQL was stopped for it, and another one led with less.
 #[actix::test]
 async fn a_reserved_timeline_is_not_begun_again() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     let leads_again = async |timeline| {
         node.answer(SqlFacts { timeline, in_recovery: true, ..SqlFacts::default() });
         promote(&node.context, 4).await == Ok(Report::HasLed)
@@ -135,7 +125,7 @@ async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
 /// PostgreSQL begins the first number that is free: another leader may begin it, too.
 #[actix::test]
 async fn a_promotion_leaves_out_timelines_before_its_own() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     promote(&node.context, 4).await.expect_err("no PostgreSQL is here");
     let wal = node.dir.path().join("data/pg_wal");
     let is_left_out = |number: u32| wal.join(format!("{number:08X}.history")).exists();
@@ -155,7 +145,7 @@ async fn until_asked(asked: std::sync::mpsc::Receiver<bool>) {
 /// PostgreSQL's own takes minutes, and a member that is to be rewound would wait for it.
 #[actix::test]
 async fn a_checkpoint_follows_a_promotion_at_once() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     let (asks, asked) = std::sync::mpsc::channel();
     let login = serving(move |question| {
         asks.send(question.contains("CHECKPOINT")).ok();
@@ -175,7 +165,7 @@ async fn a_checkpoint_follows_a_promotion_at_once() {
 /// Replay would wait for their queries for ever where max_standby_streaming_delay is -1, and no client could write.
 #[actix::test]
 async fn a_promotion_looks_for_clients_that_hold_it_up() {
-    let node = armed("");
+    let node = MadeUp::armed("");
     let (asks, asked) = std::sync::mpsc::channel();
     let login = answering(move |question| {
         asks.send(question.contains("RecoveryConflict")).ok();

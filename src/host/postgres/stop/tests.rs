@@ -123,6 +123,21 @@ async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
     assert!(command.expect("it runs").ended_within(Duration::from_secs(30)).await);
 }
 
+/// It was not there yet when the stop began.
+#[tokio::test]
+async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let traps = "trap 'sleep 60 & echo $! > command' QUIT";
+    let (server, _postmaster) = running(dir.path(), traps).await;
+    server.stop(StopMode::Immediate, None).await.expect("it is killed");
+    let text = std::fs::read_to_string(server.data_dir.join("command")).expect("it was begun");
+    let command =
+        Hold::open(text.trim().parse().expect("a process")).expect("it can be looked for");
+    if let Some(command) = command {
+        assert!(command.ended_within(Duration::from_secs(20)).await);
+    }
+}
+
 /// `timeout` gives an archive_command a group of its own, which no signal of PostgreSQL's reaches; and the shell that
 /// has begun it, which would show whose it is, ends with the server.
 #[tokio::test]
