@@ -18,6 +18,8 @@ TEST_SECONDS_MAX = 60
 # Tests that share a process, as `cargo test` runs them: at most so many seconds of them.
 SHARED = ["surus", "pure", "chart", "sim"]
 SHARED_SECONDS_MAX = 5
+# Hundreds of tests reach some places: so many of them are tried early for their names.
+ALIKE_MAX = 12
 REAL = ["host", "postgres", "cluster"]
 ORDER = [*SHARED, "program", *REAL]
 # Whole clusters: the tests that need no network or disk of their own.
@@ -30,10 +32,10 @@ Test = collections.namedtuple("Test", "binary name command seconds")
 
 
 class Tests:
-    """The tests of these executables (by name); they run in the folder `home`."""
+    """The tests of these executables (by name) that match `only`; they run in the folder `home`."""
 
-    def __init__(self, home, made, seconds_max):
-        self.home, self.made, self.seconds_max = home, made, seconds_max
+    def __init__(self, home, made, seconds_max, only):
+        self.home, self.made, self.seconds_max, self.only = home, made, seconds_max, only
         # The seconds of each test by itself, as texts.
         self.took = {}
 
@@ -44,7 +46,7 @@ class Tests:
             for name in re.findall(r"^(\S+): test$", said, re.M):
                 if binary != "cluster" or name.split("::")[0] in CLUSTERS:
                     found.append(Test(binary, name, [self.made[binary], "--exact", name], 0))
-        return found
+        return [test for test in found if re.search(self.only, f"{test.binary} {test.name}")]
 
     def run(self, command, seconds, alone, **env):
         """(`passed`, `failed` or `late`, seconds, output) of a process and everything that it started."""
@@ -105,12 +107,14 @@ class Tests:
         self.took |= {name: f"{seconds:.1f}" for name, (_, seconds, _) in known.items()}
         return by_mutant
 
-    def notices(self, number, tests, file):
-        """The test that notices this mutant of `file`; nothing if none of those does that fit into `seconds_max`."""
-        spent = 0
+    def notices(self, number, tests, mutant, named):
+        """The test that notices this mutant; nothing if none of those does that fit into `seconds_max`. The one that is
+        `named` comes first."""
+        spent, file = 0, mutant["file"]
+        likeliest = [[test] for test in tests if f"{test.binary} {test.name}" == named]
         # Whatever a mutant in src/pure breaks ends no process.
         alone = not file.startswith("src/pure")
-        for group in groups(tests, file):
+        for group in likeliest + groups(tests, file, mutant["what"]):
             spent += sum(test.seconds for test in group)
             if spent > self.seconds_max:
                 break
@@ -130,15 +134,29 @@ class Tests:
         return ""
 
 
-def groups(tests, file):
-    """The tests in the order in which they are tried, those that share a process together: near ones first, then short ones."""
+def stems(text):
+    return {word[:5] for word in re.findall(r"[a-z]{3,}", text.lower())}
+
+
+def alike(tests, what):
+    """The tests whose names share the most words with this text; a word counts the less, the more of them have it."""
+    counts = collections.Counter(stem for test in tests for stem in stems(test.name))
+    shared = {test.name: sum(counts[stem] ** -0.5 for stem in stems(test.name) & stems(what)) for test in tests}
+    best = sorted((test for test in tests if shared[test.name]), key=lambda test: -shared[test.name])[:ALIKE_MAX]
+    return {test.name for test in best}
+
+
+def groups(tests, file, what):
+    """The tests in the order in which they are tried, those that share a process together: those of the same module
+    first, then those whose names are like `what`, then near and short ones."""
+    likely = alike(tests, f"{what} {file}")
     module = file.removeprefix("src/").removesuffix(".rs").removesuffix("/mod")
     near = {word for word in module.split("/")[2:] for word in (word, word.removesuffix("s"))}
 
     def order(test):
         words = {word.removesuffix("s") for word in test.name.split("::")}
         own = test.name.startswith(module.replace("/", "::") + "::")
-        return not own, ORDER.index(test.binary), not near & words, test.seconds
+        return 0 if own else 1 if test.name in likely else 2, ORDER.index(test.binary), not near & words, test.seconds
     found = []
     for test in sorted(tests, key=order):
         last = found[-1] if found else None

@@ -82,9 +82,19 @@ class File:
         special = getattr(self, node.type, None)
         text = special(node) if special else self.plain(node)
         for number, instead in self.planted.pop((node.start_byte, node.end_byte), []):
-            whole = f"if crate::mutant::on({number}) {{\n/*M{number}*/ {instead}\n}} else {{ {text} }}"
-            text = whole if node.type == "expression_statement" else f"({whole})"
+            text = switched(number, instead, text, node.type == "expression_statement")
         return text
+
+    def token_tree(self, node):
+        """The arguments of a macro have no syntax tree: a planted fault is a row of their tokens."""
+        tokens, instead = node.children, {}
+        for first in range(len(tokens)):
+            for last in range(first + 1, len(tokens)):
+                for number, other in self.planted.pop((tokens[first].start_byte, tokens[last].end_byte), []):
+                    text = self.text[tokens[first].start_byte:tokens[last].end_byte].decode()
+                    instead |= {token.id: "" for token in tokens[first:last + 1]}
+                    instead[tokens[first].id] = switched(number, other, text, text.endswith(";"))
+        return self.plain(node, instead)
 
     def plain(self, node, instead=None):
         """The node's text, with its children rendered; `instead`: other texts for some of them."""
@@ -172,6 +182,11 @@ class File:
         for number, _ in arm:
             asked = f"(!crate::mutant::on({number}) && {asked})"
         return self.plain(node, {pattern.id: self.plain(pattern, {condition.id: asked})})
+
+
+def switched(number, instead, text, is_statement):
+    whole = f"if crate::mutant::on({number}) {{\n/*M{number}*/ {instead}\n}} else {{ {text} }}"
+    return whole if is_statement else f"({whole})"
 
 
 def carried(text):
