@@ -11,7 +11,7 @@ use super::sql::{PASSWORD, Sql};
 
 const IDLE: Duration = Duration::from_secs(60);
 /// Time between two looks at the lease.
-const LOOK: Duration = Duration::from_millis(100);
+const LOOK: Duration = Duration::from_millis(20);
 /// Rows of the replica build's table; about 1 GiB on disk.
 const BIG_ROWS: u32 = 950_000;
 /// Moves the permanent slots, as their consumers would; nothing is written where there are none.
