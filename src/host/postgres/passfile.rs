@@ -193,15 +193,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("pgpass");
         let path = path.as_path();
-        let write = |n: usize| {
-            (0..20).try_for_each(|round| {
-                add(Files::of(None), path, &format!("host{n}:{round}:*:u:p\n"))
-            })
-        };
-        std::thread::scope(|scope| {
-            let writers: Vec<_> = (0..4).map(|n| scope.spawn(move || write(n))).collect();
-            writers.into_iter().for_each(|one| one.join().expect("ends").expect("written"));
-        });
+        // In rounds: the lock is not fair, and a writer that never pauses keeps the others waiting for too long.
+        for round in 0..20 {
+            let write = move |n| add(Files::of(None), path, &format!("host{n}:{round}:*:u:p\n"));
+            std::thread::scope(|scope| {
+                let writers: Vec<_> = (0..4).map(|n| scope.spawn(move || write(n))).collect();
+                writers.into_iter().for_each(|one| one.join().expect("ends").expect("written"));
+            });
+        }
         let text = std::fs::read_to_string(path).expect("there");
         assert_eq!(text.lines().count(), 80);
         assert_eq!(std::fs::read_dir(dir.path()).expect("there").count(), 1, "no draft is left");

@@ -228,6 +228,27 @@ mod tests {
         tokio::join!(earlier(), fills).0.expect("it ends");
     }
 
+    /// A removal takes two turns, and other work may have one between them.
+    #[tokio::test]
+    async fn nothing_is_removed_in_the_turn_of_other_work() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished("copy").expect("noted");
+        let wal = server.data_dir.join("pg_wal");
+        let others = async {
+            while wal.exists() {
+                let wal = wal.clone();
+                let turn = server.held.changing(move || {
+                    let before = wal.exists();
+                    std::thread::sleep(Duration::from_millis(300));
+                    assert_eq!(wal.exists(), before, "it cleared beside the other");
+                });
+                turn.await.expect("it ends");
+            }
+        };
+        tokio::join!(others, async { server.clear_data_directory().await.expect("cleared") });
+    }
+
     #[test]
     fn what_is_gone_already_is_removed_and_what_cannot_be_is_said() {
         let dir = tempfile::tempdir().expect("a directory");
