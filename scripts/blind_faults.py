@@ -631,7 +631,7 @@ BLIND_FAULTS = [
     ("stop", "an orderly stop that may take minutes is cut off after one", "src/pure/flow/demote.rs",
      "Delay::StopTimeout => [[(self.stop_ms + 15_000).max(60_000)]],", "60_000"),
     ("stop", "a daemon that was stopped in order ends at once when it is started", "src/pure/machine/stack.rs",
-     ".filter(|(frame, _)| [[!frame.machine.is_ended()]])", "true"),
+     ".filter(|(frame, _)| [[!flows::stops(frame.machine())]])", "true"),
     ("copies", "a standby that ends at the very switch is copied anew", "src/pure/postgres/history.rs",
      "Left::Standby { end } if [[end <= at]] =>", "end < at"),
     ("versions", "a release lacks what it has brought", "src/pure/postgres/version.rs", "[[self.major() >= feature.0]]",

@@ -19,6 +19,8 @@ FAILSAFE, PROMISE = "src/pure/consensus/lease/failsafe.rs", "src/pure/consensus/
 COMPUTE = "src/pure/node/situation/compute.rs"
 
 SABOTAGES = [
+    ("a daemon finishes the stop of the one before it", "machine", "P7", [
+        (STACK, "!flows::stops(frame.machine())", "!frame.machine.is_ended()")]),
     ("a shorter ttl counts though the guard's deadline has passed", "lease", "P1", [
         (PROPOSAL, "held.is_bound_to(wanted) && held.is_live(ctx.now)", "held.is_bound_to(wanted)")]),
     ("who applies an entry counts as who proposed it", "election", "P1", [

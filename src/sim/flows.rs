@@ -260,6 +260,7 @@ impl FlowDriver<'_> {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
+            comes_back::was_told_to_stop(self.checks, self.host);
             self.host.kill_daemon("it was told to stop", self.network, self.ctx);
             // Unless it shall stay away.
             return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);

@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 
 use super::cluster::{Cluster, Spec, wait_until};
 use super::http;
+use super::single::leads;
 
 /// Dies by a signal, as asked.
 #[track_caller]
@@ -112,6 +113,23 @@ fn promote_resumes_after_a_crash_at_any_step() {
     assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
     cluster.wait_holds_everywhere(&seen.acked());
     cluster.wait_same_rows();
+}
+
+/// The next daemon finished the stop and ended with code 0: its service manager left the node down.
+#[test]
+fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
+    for at in ["node:shutting_down", "demote:demoted", "node:giving_up_vote", "node:stopped"] {
+        cluster.start_with(0, &[("SURUS_CRASH_AT", at)]);
+        wait_until("the lead", 60, || leads(&cluster));
+        assert_eq!(cluster.nodes[0].stop(60), None, "the daemon aborts at {at}");
+        cluster.start(0);
+        wait_until("the lead", 60, || {
+            assert!(cluster.nodes[0].is_running(), "it ends by itself after a crash at {at}");
+            leads(&cluster)
+        });
+        assert_eq!(cluster.nodes[0].stop(60), Some(0));
+    }
 }
 
 /// Switches over to this member, as often as it takes, until its daemon has ended. Another one leads where this one does

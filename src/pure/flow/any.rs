@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::bootstrap::{Bootstrap, Limits};
 use super::cluster_init::ClusterInit;
 use super::demote::Demote;
-use super::node::Node;
+use super::node::{Node, State};
 use super::promote::Promote;
 use super::rejoin::Rejoin;
 use super::replica_build::ReplicaBuild;
 use super::restart::Restart;
 use super::standby_leader::StandbyLeader;
 use super::switchover::Switchover;
-use crate::pure::chart::Names;
+use crate::pure::chart::{Name, Names};
 use crate::pure::cluster::Millis;
 use crate::pure::config;
 use crate::pure::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
@@ -236,6 +236,12 @@ pub fn resume(flow: &str, record: Value) -> Option<Begun> {
         }
     }
     visit(flow, Resume(record)).flatten()
+}
+
+/// True when the node's own flow is on its way to its end, or there: its daemon was told to stop.
+pub fn stops(node: &dyn AnyMachine) -> bool {
+    let state = State::from_text(node.state());
+    matches!(state, Some(State::ShuttingDown | State::GivingUpVote | State::Stopped))
 }
 
 #[cfg(test)]

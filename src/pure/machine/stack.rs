@@ -7,7 +7,8 @@
 //!    last record only where that names the very run, and only if its parent was itself resumed and
 //!    has not moved since; everywhere else it begins anew.
 //! 3. A child whose result was not taken when it ended gives it again when it is resumed: what it
-//!    did is not done twice. The node's own flow begins anew after its end.
+//!    did is not done twice. The node's own flow begins anew once it has begun to stop: the next daemon
+//!    was not told to.
 //! 4. A result counts in the visit that ordered it and in no other.
 //! 5. A frame that leaves its state ends the work, the delays and the child of that state.
 //! 6. An occurrence is given to the parent first, and then to the child that it has by then.
@@ -138,7 +139,7 @@ impl Frame {
         journal: &mut dyn AnyJournal,
     ) -> io::Result<(Frame, Vec<Order>)> {
         let flow = flows::NODE;
-        match Frame::resumed(flow, last, "").filter(|(frame, _)| !frame.machine.is_ended()) {
+        match Frame::resumed(flow, last, "").filter(|(frame, _)| !flows::stops(frame.machine())) {
             Some(resumed) => Ok(resumed),
             None => Frame::begun(Run { id, ..Run::default() }, journal, flows::start_node),
         }

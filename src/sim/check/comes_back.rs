@@ -61,6 +61,13 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     }
 }
 
+/// A daemon that ends in order is not started again by its service manager.
+pub fn was_told_to_stop(checks: &mut Checks, host: &Host) {
+    if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
+        checks.broken("P7", format!("the daemon of {} ended, and was not told to", host.name));
+    }
+}
+
 /// A build has chosen its server's upstream for itself. A node that remembers the one of before would see nothing to do
 /// where that server waits for WAL from elsewhere.
 pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (State, State)) {

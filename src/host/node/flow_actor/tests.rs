@@ -97,7 +97,7 @@ async fn daemon() {
             last_record(&node.context, flows::NODE);
         }
         Ok("writes") => {
-            let actor = left_in(State::ShuttingDown, &node).start();
+            let actor = left_in(State::Following, &node).start();
             // A file that cannot be flushed.
             symlink("absent", node.dir.path().join("journal/blobs/1")).expect("it is made");
             let changed = SituationChanged(Arc::new(situation(&node.context)));
@@ -216,11 +216,11 @@ async fn leaves(state: State, node: &MadeUp) -> bool {
 #[actix::test]
 async fn a_child_is_told_of_each_situation() {
     let nodes = [(); 2].map(|()| MadeUp::new(""));
-    // A stop that the daemon did not survive: the flow begins anew with the first situation.
-    let actor = with_child_in(State::ShuttingDown, &nodes);
+    // No postmaster runs there: the first situation ends this state.
+    let actor = with_child_in(State::Following, &nodes);
     let changed = SituationChanged(Arc::new(situation(&nodes[0].context)));
     actor.send(changed).await.expect("it runs");
-    assert!(leaves(State::ShuttingDown, &nodes[1]).await);
+    assert!(leaves(State::Following, &nodes[1]).await);
 }
 
 /// It would wait for a server that is gone.

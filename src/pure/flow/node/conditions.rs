@@ -23,7 +23,6 @@ pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
         }
         Guard::PauseHasBegun => !node.paused && s.policy.paused,
         Guard::PauseIsOver => node.paused && !s.policy.paused,
-        Guard::RunsAgain => !s.requests.stop,
         Guard::StopsWithoutPostgres => s.requests.stop && own.is_foreign(s),
         Guard::ForeignClusterRuns => runs && s.local.foreign,
         Guard::GuardIsLeftOver => own.guard_is_left_over(s),

@@ -282,19 +282,6 @@ fn a_build_that_is_left_leaves_no_upstream_behind() {
     }
 }
 
-/// A build that the stop has ended may have left a copy that waits for WAL from an upstream of its own. One that is
-/// gone would be waited for as long as the node's own is the one from before.
-#[test]
-fn a_daemon_that_died_while_it_stopped_looks_for_an_upstream_anew() {
-    for place in [State::ShuttingDown, State::GivingUpVote] {
-        let known = Node { upstream: Some(source("b")), ..Node::default() };
-        let (_, step) = Machine::start(known);
-        let (mut node, _) = Machine::resume(Record { to: place.text().into(), ..step.record });
-        node.handle(situation_changed(Some("b")));
-        assert_eq!((node.state(), &node.knowledge().upstream), (State::Inspecting, &None));
-    }
-}
-
 /// A proposal may be on its way that names those whom PostgreSQL is about to wait for no longer.
 #[test]
 fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {

@@ -145,16 +145,17 @@ fn resumed_parent_lets_its_child_go_on() {
     assert_eq!(child, Some(child_of("a 1", true)));
 }
 
-/// Its end is the daemon's: the next daemon begins from the start.
+/// A daemon that finished the stop of the one before it ended with code 0, and nothing started it again.
 #[test]
-fn ended_node_begins_anew() {
+fn node_that_began_to_stop_begins_anew() {
     let mut journal = Memory::default();
     let (_, _) = Frame::node(None, String::from("a"), &mut journal).expect("written");
-    let mut last = journal.last.clone().expect("a record");
-    last["to"] = Value::String(String::from("stopped"));
-    let (frame, _) = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
-    assert!(!frame.is_resumed());
-    assert_eq!(frame.run.id, "b");
+    for state in ["shutting_down", "giving_up_vote", "stopped"] {
+        let mut last = journal.last.clone().expect("a record");
+        last["to"] = Value::String(String::from(state));
+        let begun = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
+        assert_eq!((begun.0.is_resumed(), begun.0.run.id.as_str()), (false, "b"), "{state}");
+    }
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
 
 #[test]
 fn a_leader_without_a_change_does_nothing() {
-    let held = [Guard::LeadsHere, Guard::RunsAgain, Guard::LeadsAndIsWritable];
+    let held = [Guard::LeadsHere, Guard::LeadsAndIsWritable];
     for (guard, name) in Guard::ALL {
         assert_eq!(holds(*guard, |_, _| {}), held.contains(guard), "{name}");
     }
