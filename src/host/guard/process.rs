@@ -53,7 +53,11 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
 
 /// Leaves the daemon's session, ignores signals and locks its memory; each step is a best effort.
 fn withdraw() {
-    setsid().ok();
+    // Where the kernel schedules by sessions, a priority counts only within one, and each process of PostgreSQL has its
+    // own. Source: sched(7), "The autogroup feature".
+    if setsid().is_ok() {
+        std::fs::write("/proc/self/autogroup", "-20").ok();
+    }
     for signal in [libc::SIGTERM, libc::SIGHUP, libc::SIGINT, libc::SIGPIPE, libc::SIGQUIT] {
         // SAFETY: ignoring a signal installs no code.
         unsafe { libc::signal(signal, libc::SIG_IGN) };

@@ -75,10 +75,16 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
     assert_eq!(home.processes(), Vec::<u32>::new());
     let (last, most) = (last.load(SeqCst), 500 + watch.stood_still_ms());
     assert!(last <= deadline + most, "{} ms late, {most} are allowed", last - deadline);
-    let took = guard.view().fence_last_ms.expect("it fenced");
-    assert!(took <= most, "{took} ms, {most} are allowed");
     assert!(guard.is_postmaster_dead(postgres.server.id()));
     guard.end();
+}
+
+/// True for a process that does nothing any more. How soon it is gone is up to the scheduler, and not to the guard.
+fn is_killed(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:\t"));
+    let pending = pending.map(|mask| u64::from_str_radix(mask, 16).expect("a mask"));
+    pending.is_none_or(|mask| mask >> (Signal::KILL.as_raw() - 1) & 1 == 1)
 }
 
 #[tokio::test]
@@ -90,15 +96,18 @@ async fn a_server_that_hears_no_signal_is_killed() {
     let postgres = Postgres::start(&home).await;
     postgres.be_busy().await;
     let guard = guard(home.path());
-    for pid in home.processes() {
-        signal(pid, Signal::STOP);
-    }
-    let watch = Stopwatch::urgent();
+    let processes = home.processes();
+    processes.iter().for_each(|pid| signal(*pid, Signal::STOP));
+    let watch = Stopwatch::start();
     arm_for(&guard, 100);
+    let deadline = guard.handle().deadline().expect("it is armed");
+    until("SIGKILL", || processes.iter().all(|pid| is_killed(*pid))).await;
+    let (late, most) = (clock::now() - deadline, 500 + watch.stood_still_ms());
+    assert!(late <= most, "{late} ms, {most} are allowed");
     until("the fence", || guard.view().fenced_count == 1).await;
     assert_eq!(home.processes(), Vec::<u32>::new());
     let took = guard.view().fence_last_ms.expect("it fenced");
-    assert!((300..=500 + watch.stood_still_ms()).contains(&took), "{took} ms");
+    assert!(took >= 300, "{took} ms");
     guard.end();
 }
 

@@ -37,12 +37,15 @@ async fn a_guard_goes_before_all_other_processes() {
     let home = Home::new();
     let guard = guard(home.path());
     let priority = getpriority_process(Pid::from_raw(guard.pid() as i32));
+    let session = fs::read_to_string(format!("/proc/{}/autogroup", guard.pid()));
     guard.end();
     if setpriority_process(None, -20).is_err() {
         return eprintln!("SKIPPED: no right to raise a priority (CAP_SYS_NICE)");
     }
     setpriority_process(None, 0).expect("it may be lowered");
     assert_eq!(priority.ok(), Some(-20));
+    // A kernel that does not schedule by sessions has no such file.
+    assert!(session.iter().all(|session| session.ends_with("nice -20\n")), "{session:?}");
 }
 
 /// Where this process may lower no score (CAP_SYS_RESOURCE), a guard cannot either, and the test before sees nothing.
