@@ -2,7 +2,7 @@
 //! on its host.
 use serde_json::json;
 use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
+use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
 use surus::pure::consensus::founding::FoundingRecord;
 use surus::pure::flow::node::Node as NodeFlow;
 use surus::pure::machine::any::JournalEntry;
@@ -78,6 +78,7 @@ struct Case {
     knows: bool,
     /// What runs was not started by Surus.
     unmanaged: bool,
+    paused: bool,
 }
 
 impl Case {
@@ -93,6 +94,11 @@ impl Case {
             Runs::Standby => has_data && !primary && self.armed == Armed::No,
             Runs::Primary => primary && leads,
         }
+    }
+
+    /// A lease is given back only after `disarm_guard` is done, which is refused beside a primary.
+    fn can_be_at(self, place: &str) -> bool {
+        place != "returning_lease" || self.runs != Runs::Primary
     }
 
     fn all() -> Vec<Case> {
@@ -111,9 +117,16 @@ impl Case {
                     for armed in [Armed::No, Armed::Now, Armed::Before] {
                         for more in 0..4 {
                             let (synchronous, knows) = (more & 1 == 1, more & 2 == 2);
-                            let unmanaged = false;
-                            let case =
-                                Case { decided, lies, runs, armed, synchronous, knows, unmanaged };
+                            let case = Case {
+                                decided,
+                                lies,
+                                runs,
+                                armed,
+                                synchronous,
+                                knows,
+                                unmanaged: false,
+                                paused: false,
+                            };
                             cases.extend(case.can_be().then_some(case));
                         }
                     }
@@ -169,13 +182,14 @@ fn state(case: Case) -> ClusterState {
         members: (0..3).map(|at| (raft_id(at), member(at))).collect(),
         lease,
         sync: case.synchronous.then_some(sync),
+        pause: case.paused.then(Pause::default),
         ..ClusterState::default()
     }
 }
 
 fn config(case: Case) -> serde_json::Value {
     json!({"ttl": TTL_MS / 1000, "loop_wait": 1, "retry_timeout": 1,
-           "synchronous_mode": case.synchronous})
+           "synchronous_mode": case.synchronous, "pause": case.paused})
 }
 
 fn copy(identity: u64, standby: bool, tail: u64) -> Cluster {
@@ -260,7 +274,10 @@ fn place_own(world: &mut World, case: Case, place: &str) {
         Armed::Now => arm(world, 0, EPOCH, TTL_MS - 700),
         Armed::Before => arm(world, 0, EPOCH - 1, 0),
     }
-    remember(world, 0, place, memory(world, case, upstream));
+    let mut known = memory(world, case, upstream);
+    // The only edge that leads there drops it.
+    known.upstream.take_if(|_| place == "detaching");
+    remember(world, 0, place, known);
 }
 
 /// What it knew when it went: how things are, or how they were before.
@@ -313,13 +330,19 @@ const STOP: Option<Fault> = Some(Fault::Stop { target: Target::Node(0), ms: 2 * 
 const POSTGRES_DIES: Option<Fault> = Some(Fault::KillPostgres { target: Target::Node(0) });
 
 /// Every case at every place; the steps that were walked.
-fn everywhere(happens: Option<Fault>, unmanaged: bool) -> Walked {
-    let (cases, places) = (Case::all(), places(NodeFlow::ID));
-    assert!(places.len() > 25 && cases.len() > 50, "{} {}", places.len(), cases.len());
+fn everywhere(happens: Option<Fault>, cases: impl IntoIterator<Item = Case>) -> Walked {
+    let (cases, places) = (Vec::from_iter(cases), places(NodeFlow::ID));
+    assert!(places.len() > 25 && cases.len() > 30, "{} {}", places.len(), cases.len());
     every((cases.len() * places.len()) as u64, |number| {
-        let case = Case { unmanaged, ..cases[number as usize % cases.len()] };
+        let case = cases[number as usize % cases.len()];
         let place = &places[number as usize / cases.len()];
+        if !case.can_be_at(place) {
+            return Ok((0, Walked::new()));
+        }
         let mut world = world(case, place, number);
+        if case.paused {
+            world.ctx.after(4 * TTL_MS, Event::Fault(Box::new(Fault::Resume)));
+        }
         if let Some(fault) = happens {
             start_daemon(&mut world, 0);
             world.ctx.after(2, Event::Fault(Box::new(fault)));
@@ -330,26 +353,39 @@ fn everywhere(happens: Option<Fault>, unmanaged: bool) -> Walked {
 
 #[test]
 fn from_every_place_under_every_decision_the_cluster_comes_back() {
-    everywhere(NOTHING, false);
+    everywhere(NOTHING, Case::all());
 }
 
 /// PostgreSQL dies at once, if it runs.
 #[test]
 fn at_every_place_under_every_decision_postgresql_may_die() {
-    let walked = everywhere(POSTGRES_DIES, false);
-    let dies = |step: &String| step.contains("(postgres_died)");
-    let missing: Vec<String> = missing(NodeFlow::ID, &walked).into_iter().filter(dies).collect();
-    assert!(!is_whole() || missing.is_empty(), "{missing:?}");
+    assert_walked("(postgres_died)", &everywhere(POSTGRES_DIES, Case::all()), &[]);
 }
 
 /// The daemon is told to stop as soon as it is back there, and started again later; there is no place
 /// from which it does not get out.
 #[test]
 fn at_every_place_under_every_decision_the_daemon_can_be_told_to_stop() {
-    let mut walked = everywhere(STOP, false);
-    walked.extend(everywhere(STOP, true));
-    let stops =
-        |step: &String| step.contains("→ shutting_down") || step.contains("→ giving_up_vote");
-    let missing: Vec<String> = missing(NodeFlow::ID, &walked).into_iter().filter(stops).collect();
-    assert!(!is_whole() || missing.is_empty(), "{missing:?}");
+    let unmanaged = Case::all().into_iter().map(|case| Case { unmanaged: true, ..case });
+    let mut walked = everywhere(STOP, Case::all());
+    walked.extend(everywhere(STOP, unmanaged));
+    assert_walked("→ shutting_down", &walked, &[]);
+}
+
+/// PostgreSQL runs on then; the pause ends after the daemon is back.
+#[test]
+fn at_every_place_in_a_pause_the_daemon_can_be_told_to_stop() {
+    let running = Case::all().into_iter().filter(|case| case.runs != Runs::Nothing);
+    let walked = everywhere(STOP, running.map(|case| Case { paused: true, ..case }));
+    // `must_start_first` goes before it.
+    let never = ["restarting → giving_up_vote (situation_changed)"];
+    assert_walked("→ giving_up_vote", &walked, &never);
+}
+
+/// Of the steps whose text has this part, all were walked but those of `never`.
+#[track_caller]
+fn assert_walked(part: &str, walked: &Walked, never: &[&str]) {
+    let mut missing = missing(NodeFlow::ID, walked);
+    missing.retain(|step| step.contains(part));
+    assert!(!is_whole() || missing == never, "{missing:?}");
 }

@@ -157,8 +157,9 @@ fn whatever_happens_at_any_place_of_the_standby_leader_the_cluster_comes_back() 
         comes_back(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
     });
     // Of a remote that went on nobody is promoted; what the log refuses, a newer lease has made void, and
-    // that is heard first.
+    // that is heard first. Without the lease the remote is not polled, so that `is_back_on_course` holds first.
     let never = [
+        "behind_remote → stepped_down (situation_changed)",
         "behind_remote → leaving_standby (situation_changed)",
         "leaving_standby → backing_off (error)",
         "yielding → judging (error)",
