@@ -10,6 +10,7 @@ use crate::host::node::{
 };
 use crate::host::operations::{guard, start_stop};
 use crate::host::postgres::Server;
+use crate::host::postgres::session::Session;
 use crate::pure::cluster::Millis;
 use crate::pure::cluster::promotion::{Patience, Replay, has_led_before};
 use crate::pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -87,14 +88,14 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
         );
         return Ok(Report::HasLed);
     }
-    server.skip_timelines(timeline).await?;
+    let session = server.skip_timelines(timeline).await?;
     let files = config_files::apply_as_primary(context, &server).await?;
     logical_slots::drop_unready(context, &server, timeline).await;
     let first = match context.view().cluster.waits_from_the_start(&context.dynamic()) {
         true => server.next_transaction().await.ok(),
         false => None,
     };
-    let (timeline, _) = leave_recovery(context, &server, timeline).await?;
+    let (timeline, _) = leave_recovery(context, (&server, session), timeline).await?;
     let server = context.server()?; // a restart may have changed its port
     let way = server.own_history(timeline)?.unwrap_or_default();
     context.seen.borrow_mut().shown.role = Role::Primary;
@@ -159,12 +160,12 @@ async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, fir
 /// Promotes, and gives up a restore_command that hangs, or that may have ended PostgreSQL.
 async fn leave_recovery(
     context: &Rc<NodeContext>,
-    server: &Server,
+    (server, session): (&Server, Option<Session>),
     timeline: u32,
 ) -> Result<(u32, Lsn), Problem> {
     let patience = Duration::from_millis(patience(context, server).await?.restore_ms);
     tokio::select! {
-        promoted = end_recovery_with_archive(context, server, timeline, patience) => {
+        promoted = end_recovery_with_archive(context, (server, session), timeline, patience) => {
             if let Some(promoted) = promoted? {
                 return Ok(promoted);
             }
@@ -209,12 +210,12 @@ async fn tell_waiting(
 /// newest WAL, the file may still be on its way, and is asked for again until `patience` is over.
 async fn end_recovery_with_archive(
     context: &Rc<NodeContext>,
-    server: &Server,
+    (server, session): (&Server, Option<Session>),
     timeline: u32,
     patience: Duration,
 ) -> Result<Option<(u32, Lsn)>, Problem> {
     let begun = Instant::now();
-    let mut promoted = end_recovery(context, server, timeline).await;
+    let mut promoted = end_recovery(context, (server, session), timeline).await;
     while promoted.is_err() && server.ended_in_archive_recovery().await.unwrap_or(false) {
         let needs_archive = config_files::needs_left_archive(context, server).await?;
         if !needs_archive || begun.elapsed() >= patience {
@@ -239,21 +240,21 @@ async fn end_recovery_again(
     timeline: u32,
 ) -> Result<(u32, Lsn), Problem> {
     let server = context.server()?;
-    server.skip_timelines(timeline).await?;
-    end_recovery(context, &server, timeline).await
+    let session = server.skip_timelines(timeline).await?;
+    end_recovery(context, (&server, session), timeline).await
 }
 
 /// Promotes, ends clients that hold up replay, and gives up a recovery_end_command that hangs, or that has ended
 /// PostgreSQL. `reserved` is the timeline that was set aside for this lease.
 async fn end_recovery(
     context: &Rc<NodeContext>,
-    server: &Server,
+    (server, session): (&Server, Option<Session>),
     reserved: u32,
 ) -> Result<(u32, Lsn), Problem> {
     // Much has been asked and written since the first look: the guard may have ended.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let promoted = tokio::select! {
-        promoted = server.promote(PROMOTE_MAX) => promoted,
+        promoted = server.promote_with(session, PROMOTE_MAX) => promoted,
         never = server.end_conflicts() => match never {},
         child = server.recovery_end_command_hangs(END_COMMAND_MAX) => {
             tracing::warn!(

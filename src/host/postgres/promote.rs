@@ -35,9 +35,21 @@ const RECEIVED: &str = "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_rece
 impl Server {
     /// Promotes the server; done when it accepts writes. Returns its new timeline and position.
     pub async fn promote(&self, timeout: Duration) -> Result<(u32, Lsn), Problem> {
+        self.promote_with(None, timeout).await
+    }
+
+    /// The same with a session that is open already: clients wait, and a login takes as long as the promotion.
+    pub async fn promote_with(
+        &self,
+        open: Option<Session>,
+        timeout: Duration,
+    ) -> Result<(u32, Lsn), Problem> {
         let (begun, log_start) = (Instant::now(), self.log_bytes());
         let postmaster = self.running().await?;
-        let mut session = self.session("Surus promote").await.ok();
+        let mut session = match open.filter(|open| !open.is_closed()) {
+            None => self.session("Surus promote").await.ok(),
+            open => open,
+        };
         if !in_recovery(session.as_ref()).await.is_ok_and(|answer| !answer) {
             let server = self.clone();
             let pid = postmaster.pid;
@@ -106,17 +118,18 @@ impl Server {
     /// Makes the promotion that follows begin the timeline that was set aside for this lease:
     /// PostgreSQL takes the first number that has no history file. The files written for the
     /// numbers between do not continue our timeline, so that a running recovery ignores them.
+    /// Returns the session that it had, for [`Server::promote_with`].
     ///
     /// # Errors
     /// A higher number would be begun: under this lease the number was used before.
-    pub async fn skip_timelines(&self, wanted: u32) -> Result<(), Problem> {
+    pub async fn skip_timelines(&self, wanted: u32) -> Result<Option<Session>, Problem> {
         let (session, control) = tokio::join!(self.session("Surus promote"), self.control());
         let (session, control) = (session.ok(), control?);
         // Without a session the control file shows it: a primary may have no connection left for us.
         let by_file = control.state != "in production";
         let recovers = in_recovery(session.as_ref()).await.unwrap_or(by_file);
         if wanted == 0 || !recovers {
-            return Ok(()); // set aside by an older version, or promoted before the daemon died
+            return Ok(session); // set aside by an older version, or promoted before the daemon died
         }
         let received = match &session {
             Some(session) => session.value(RECEIVED).await.ok().flatten(),
@@ -126,7 +139,7 @@ impl Server {
         let own = control.position().0.max(received);
         let server = self.clone();
         let skips = move || skip(&server.data_dir.join("pg_wal"), own, wanted, server.files());
-        self.held.changing(skips).await?
+        self.held.changing(skips).await?.map(|()| session)
     }
 
     async fn position(&self, session: Option<&Session>) -> Result<(u32, Lsn), Problem> {

@@ -54,9 +54,11 @@ pub const NO_EVENT_TRIGGERS: &str = "-c event_triggers=off";
 /// Added for pg_rewind where PostgreSQL knows it (from 14 on): it leaves its session idle while it reads the WAL here.
 pub const NO_IDLE_TIMEOUT: &str = "-c idle_session_timeout=0";
 
-/// Timeouts that only later releases know: set by a statement, where the server has them.
+/// Timeouts that only later releases know: set by a statement, where the server has them. Not by `pg_settings`, which
+/// takes a new session several times as long.
 pub const LATER_TIMEOUTS: &str = "SELECT pg_catalog.set_config(name, '0', false) \
-    FROM pg_catalog.pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')";
+    FROM (VALUES ('idle_session_timeout'), ('transaction_timeout')) AS later (name) \
+    WHERE pg_catalog.current_setting(name, true) IS NOT NULL";
 
 /// Limit in ms for a statement of the daemon's own.
 pub const STATEMENT_MS: u32 = 2000;

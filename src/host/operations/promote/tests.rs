@@ -179,7 +179,7 @@ async fn a_promotion_looks_for_clients_that_hold_it_up() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     tokio::select! {
-        ended = end_recovery(&node.context, &server, 2) => panic!("it recovers: {ended:?}"),
+        ended = end_recovery(&node.context, (&server, None), 2) => panic!("it recovers: {ended:?}"),
         () = until_asked(asked) => {}
     }
 }
