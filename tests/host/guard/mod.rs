@@ -81,10 +81,11 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
 
 /// True for a process that does nothing any more. How soon it is gone is up to the scheduler, and not to the guard.
 fn is_killed(pid: u32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:\t"));
-    let pending = pending.map(|mask| u64::from_str_radix(mask, 16).expect("a mask"));
-    pending.is_none_or(|mask| mask >> (Signal::KILL.as_raw() - 1) & 1 == 1)
+    let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else {
+        return fs::exists(format!("/proc/{pid}")).is_ok_and(|is_there| !is_there);
+    };
+    let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:\t")).expect("a line");
+    u64::from_str_radix(pending, 16).expect("a mask") >> (Signal::KILL.as_raw() - 1) & 1 == 1
 }
 
 #[tokio::test]

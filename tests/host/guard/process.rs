@@ -45,7 +45,10 @@ async fn a_guard_goes_before_all_other_processes() {
     setpriority_process(None, 0).expect("it may be lowered");
     assert_eq!(priority.ok(), Some(-20));
     // A kernel that does not schedule by sessions has no such file.
-    assert!(session.iter().all(|session| session.ends_with("nice -20\n")), "{session:?}");
+    if fs::exists("/proc/self/autogroup").expect("it can be seen") {
+        let session = session.expect("it can be read");
+        assert!(session.ends_with("nice -20\n"), "{session}");
+    }
 }
 
 /// Where this process may lower no score (CAP_SYS_RESOURCE), a guard cannot either, and the test before sees nothing.
