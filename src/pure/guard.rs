@@ -46,6 +46,11 @@ impl Grant {
         self.is_armed() && self.0 >> DEADLINE_BITS == epoch << DEADLINE_BITS >> DEADLINE_BITS
     }
 
+    /// Armed with a deadline that can pass: not in a pause.
+    pub fn can_end(self) -> bool {
+        self.is_armed() && self.deadline() != NEVER
+    }
+
     /// Armed, and its deadline has passed: PostgreSQL is to be stopped.
     pub fn is_over(self, now: Millis) -> bool {
         self.is_armed() && now >= self.deadline()
@@ -137,6 +142,7 @@ mod tests {
         let grant = Grant::new(u64::MAX, u64::MAX);
         assert!(grant.is_of(u64::MAX) && !grant.is_of(0));
         assert_eq!(grant.deadline(), DEADLINE_MASK);
+        assert!(Grant::new(7, NEVER - 1).can_end() && !grant.can_end() && !Grant::NONE.can_end());
         assert!(Grant::new(0, 0).is_armed(), "a deadline long past is still one");
     }
 }

@@ -11,6 +11,7 @@ mod cluster;
 mod disk;
 #[path = "../common/failing_disk.rs"]
 mod failing_disk;
+mod guard_loss;
 mod http;
 #[path = "../common/namespaces.rs"]
 mod namespaces;
@@ -27,6 +28,8 @@ mod sql;
 mod state_disks;
 #[path = "../common/stopwatch.rs"]
 mod stopwatch;
+#[path = "../common/tracer.rs"]
+mod tracer;
 mod writers;
 
 mod address;

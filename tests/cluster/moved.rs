@@ -10,7 +10,7 @@ use super::cluster::{Cluster, Spec, wait_until, wait_within};
 use super::origin::tool;
 use super::{http, process};
 
-fn guard(cluster: &Cluster, k: usize) -> Option<i32> {
+pub fn guard(cluster: &Cluster, k: usize) -> Option<i32> {
     let all = process::of(&cluster.nodes[k].dir);
     all.into_iter().find(|pid| process::title(*pid).starts_with("surus guard"))
 }
@@ -104,8 +104,7 @@ fn a_killed_guard_is_replaced_before_the_pulse() {
     assert_eq!(cluster.nodes[0].postmaster(), postmaster, "PostgreSQL is left as it is");
 }
 
-/// Nobody but the next daemon can replace it. PostgreSQL may be stopped first: without a guard and before a majority
-/// has answered nothing says that it may write.
+/// Nobody but the next daemon can replace it, and start the PostgreSQL that has ended with it.
 #[test]
 fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -120,6 +119,22 @@ fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
         dump["guard"]["armed"] == true && cluster.nodes[0].postmaster().is_some()
     });
     assert_ne!(guard(&cluster, 0), first);
+}
+
+/// It waited for ever for a leader to copy from, also after its daemon was killed. Promise P7.
+#[test]
+fn data_that_are_put_back_lead_again() {
+    let spec = Spec { nodes: 1, ..Spec::default() };
+    let Some(cluster) = Cluster::start_all(spec) else { return };
+    let node = &cluster.nodes[0];
+    wait_until("it to lead", 20, || node.said("the leader with the lock") > 0);
+    node.sql("CREATE TABLE kept AS SELECT 7 AS n");
+    let aside = node.dir.join("aside");
+    fs::rename(node.data(), &aside).expect("it is moved");
+    wait_until("it to wait for a copy", 60, || node.said("flow=\"replica_build\"") > 0);
+    fs::rename(&aside, node.data()).expect("nothing else lies there");
+    wait_until("it to lead again", 60, || cluster.writable() == Some(0));
+    assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));
 }
 
 /// pg_ctl sees its order obeyed, and the node comes back as Patroni's would.

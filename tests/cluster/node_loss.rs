@@ -12,6 +12,7 @@ use super::cluster::{Cluster, Spec, wait_until};
 use super::process;
 use super::sql::Sql;
 use super::sync::synchronous;
+use super::tracer::Traced;
 use super::writers::Writers;
 
 /// What a primary leaves behind that died with writes nobody else has.
@@ -120,6 +121,7 @@ fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     let writers = cluster.writers();
     wait_until("some writes", 30, || writers.acked().len() > 50);
 
+    let guard = Traced::stop(super::moved::guard(&cluster, old).expect("it is guarded"));
     let frozen = suspend(&cluster.nodes[old].dir);
     let suspended = Instant::now();
     let late = std::thread::spawn(move || session.value("INSERT INTO acked VALUES (-1, 0)"));
@@ -131,6 +133,7 @@ fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     assert!(server.len() > 4 && rest.len() > 1, "PostgreSQL {server:?}, daemon and guard {rest:?}");
     server.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
     std::thread::sleep(Duration::from_millis(300));
+    drop(guard);
     rest.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
 
     let late = late.join().expect("it ends");

@@ -36,6 +36,8 @@ mod stopwatch;
 mod store;
 mod systemd;
 mod tokens;
+#[path = "../common/tracer.rs"]
+mod tracer;
 mod unreadable;
 mod wale;
 mod without_root;

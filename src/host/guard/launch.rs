@@ -15,10 +15,11 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+use super::exit_signal::ExitSignal;
 use super::memory::{LINK_PREFIX, Memory, Page};
-use super::{GUARD_FD, Guard, invalid};
+use super::{GUARD_FD, Guard, PIPE_FD, invalid};
 use crate::host::environment::is_withheld;
-use crate::host::postgres::processes::identity;
+use crate::host::postgres::processes::{identity, start_ticks};
 use crate::host::private;
 use crate::host::rng::random_id;
 
@@ -63,10 +64,24 @@ pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
         Err(error) if is_gone(&error) => return Ok(None),
         Err(error) => return Err(error),
     };
+    let exit_signal = match ExitSignal::open(&format!("/proc/{}/fd/{PIPE_FD}", noted.pid)) {
+        Err(error) if is_gone(&error) => return Ok(None),
+        opened => take_over(opened?, &page)?,
+    };
     let pid = noted.pid.unsigned_abs();
     let pid_file = pid_file.to_owned();
     let noted = AtomicBool::new(true);
-    Ok(Some(Guard { page, pid, held, child: Mutex::new(None), pid_file, noted }))
+    Ok(Some(Guard { page, exit_signal, pid, held, child: Mutex::new(None), pid_file, noted }))
+}
+
+/// Sets the signal by what a page holds already.
+fn take_over(signal: ExitSignal, page: &Page) -> io::Result<Arc<ExitSignal>> {
+    let (pid, start) = page.server();
+    if pid != 0 && start_ticks(pid.cast_signed()).map_err(io::Error::other)? == Some(start) {
+        signal.address(pid);
+    }
+    signal.follow(page);
+    Ok(Arc::new(signal))
 }
 
 /// True when the process runs as our account, from the program file `exe`.
@@ -124,16 +139,16 @@ impl Noted {
     }
 }
 
-/// Starts a guard; it takes over the grant and postmaster of `before`, the page of a hung one, and
-/// is armed from its first poll.
+/// Starts a guard; it takes over the grant and postmaster of `before`, a hung one, and is armed
+/// from its first poll.
 pub fn start(
     data_dir: &Path,
     pid_file: &Path,
     binary: Option<&Path>,
-    before: Option<&Page>,
+    before: Option<&Guard>,
 ) -> io::Result<Guard> {
     let (page, fd) = Memory::create(data_dir.as_os_str().as_bytes())?;
-    if let Some(before) = before {
+    if let Some(Guard { page: before, .. }) = before {
         let (server, start) = before.server();
         page.set_server(server, start);
         page.epoch.store(before.epoch.load(SeqCst), SeqCst);
@@ -141,12 +156,15 @@ pub fn start(
     }
     page.nonce.store(random_id(), SeqCst);
     page.daemon_pid.store(std::process::id(), SeqCst);
-    let child = spawn(binary.unwrap_or(Path::new(OWN_BINARY)), data_dir, &fd)?;
+    let exit_signal = before.map_or_else(ExitSignal::new, |before| before.exit_signal.share())?;
+    let exit_signal = take_over(exit_signal, &page)?;
+    let inherited = [&fd, &exit_signal.for_guard()?];
+    let child = spawn(binary.unwrap_or(Path::new(OWN_BINARY)), data_dir, inherited)?;
     let pid = child.id();
     let held = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
     let (child, pid_file) = (Mutex::new(Some(child)), pid_file.to_owned());
     let noted = AtomicBool::new(false);
-    let guard = Guard { page: Arc::new(page), pid, held, child, pid_file, noted };
+    let guard = Guard { page: Arc::new(page), exit_signal, pid, held, child, pid_file, noted };
     if !guard.is_heard(START_MAX) {
         guard.kill()?;
         return Err(io::Error::other("the guard does not start"));
@@ -168,9 +186,10 @@ pub(super) fn note(guard: &Guard) -> io::Result<()> {
     private::write(&guard.pid_file, &noted.text())
 }
 
-fn spawn(binary: &Path, data_dir: &Path, page: &OwnedFd) -> io::Result<Child> {
-    // Out of the way of the low numbers, so that the copy below is one.
-    let page = rustix::io::fcntl_dupfd_cloexec(page, GUARD_FD + 1)?;
+fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Result<Child> {
+    // Out of the way of the low numbers, so that each copy below is one.
+    let page = rustix::io::fcntl_dupfd_cloexec(page, PIPE_FD + 1)?;
+    let pipe = rustix::io::fcntl_dupfd_cloexec(pipe, PIPE_FD + 1)?;
     let mut command = Command::new(binary);
     command.arg0("surus").arg("guard").arg(data_dir).current_dir("/");
     // The guard keeps the marks of the daemon's processes; only variables for the daemon alone are
@@ -183,10 +202,12 @@ fn spawn(binary: &Path, data_dir: &Path, page: &OwnedFd) -> io::Result<Child> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // SAFETY: dup2 is safe between fork and exec; the closure owns the descriptor it copies.
     unsafe {
-        command.pre_exec(move || match libc::dup2(page.as_raw_fd(), GUARD_FD) {
-            -1 => Err(io::Error::last_os_error()),
-            _ => Ok(()),
-        });
+        for (from, to) in [(page, GUARD_FD), (pipe, PIPE_FD)] {
+            command.pre_exec(move || match libc::dup2(from.as_raw_fd(), to) {
+                -1 => Err(io::Error::last_os_error()),
+                _ => Ok(()),
+            });
+        }
     }
     command.spawn().map_err(|e| {
         io::Error::new(e.kind(), format!("cannot start the guard {}: {e}", binary.display()))
@@ -218,6 +239,7 @@ impl Guard {
         let held = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
         Guard {
             page: Arc::new(page),
+            exit_signal: Arc::default(),
             pid: std::process::id(),
             held: held.expect("this process runs"),
             child: Mutex::new(None),

@@ -3,9 +3,11 @@
 //! No promotion without an armed guard. A guard that is not alive is replaced ([`Guard::ensure`]
 //! again) before the next cycle, or the lease is released. The guard outlives the daemon: one that
 //! restarts in time finds PostgreSQL untouched and goes on moving the deadline.
+mod exit_signal;
 mod launch;
 mod memory;
 pub mod process;
+mod resume_timer;
 mod scan;
 pub mod stray;
 mod watched;
@@ -24,6 +26,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Signal, pidfd_send_signal};
 
+use self::exit_signal::ExitSignal;
 use self::launch::{find, resolve, start};
 use self::memory::Memory;
 use super::clock;
@@ -35,6 +38,8 @@ use crate::pure::view::GuardView;
 
 /// The shared page's file descriptor in the guard.
 const GUARD_FD: i32 = 3;
+/// That by which it opens the pipe of [`ExitSignal`].
+const PIPE_FD: i32 = 4;
 /// Age of the last poll from which a guard counts as hung; it polls at least twice a second.
 const HEARTBEAT_MAX_MS: Millis = 2_000;
 /// Limit for a guard to acknowledge a change.
@@ -47,6 +52,7 @@ const LOOKS_MAX: u32 = 1_500;
 /// The guard of one data directory. Dropping it leaves the guard as it is.
 pub struct Guard {
     page: Arc<Memory>,
+    exit_signal: Arc<ExitSignal>,
     pid: u32,
     held: OwnedFd,
     /// The child process to reap, when this daemon started it.
@@ -57,15 +63,19 @@ pub struct Guard {
 }
 
 /// Handle that moves the deadline, from any thread; a system call only where the deadline comes
-/// nearer.
+/// nearer, or a pause begins.
 #[derive(Clone)]
-pub struct GuardHandle(Arc<Memory>);
+pub struct GuardHandle(Arc<Memory>, Arc<ExitSignal>);
 
 impl GuardHandle {
     /// Moves the deadline (CLOCK_BOOTTIME, ms) of this epoch, either way; for an epoch that is not
     /// armed it does nothing and answers `false`.
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
-        self.0.move_deadline(epoch, deadline)
+        let is_moved = self.0.move_deadline(epoch, deadline);
+        if self.1.follow(&self.0) {
+            self.0.ring();
+        }
+        is_moved
     }
 
     /// The time until which PostgreSQL may write (CLOCK_BOOTTIME, ms); `None`: disarmed.
@@ -79,7 +89,7 @@ impl GuardHandle {
 impl GuardHandle {
     /// The handle of a page that no guard reads; it is not armed.
     pub fn unread() -> GuardHandle {
-        GuardHandle(Arc::new(Memory::create(b"/nowhere").expect("a page").0))
+        GuardHandle(Arc::new(Memory::create(b"/nowhere").expect("a page").0), Arc::default())
     }
 }
 
@@ -109,7 +119,7 @@ impl Guard {
             return Ok(old);
         }
         // The new one first: a PostgreSQL that may write is never without a guard.
-        let new = start(&data_dir, &pid_file, binary, Some(&*old.page))?;
+        let new = start(&data_dir, &pid_file, binary, Some(&old))?;
         old.kill()?;
         Ok(new)
     }
@@ -126,7 +136,7 @@ impl Guard {
         let (armed, of) = (self.page.grant(), self.page.epoch.load(SeqCst));
         let grant = armed.armed_for(of, epoch, deadline, clock::now()).map_err(invalid)?;
         self.page.epoch.store(epoch, SeqCst);
-        self.page.set_grant(grant);
+        self.set_grant(grant);
         Ok(())
     }
 
@@ -163,19 +173,19 @@ impl Guard {
 
     /// As [`GuardHandle::set_deadline`].
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
-        self.page.move_deadline(epoch, deadline)
+        self.handle().set_deadline(epoch, deadline)
     }
 
     /// A handle that moves the deadline from any thread.
     pub fn handle(&self) -> GuardHandle {
-        GuardHandle(self.page.clone())
+        GuardHandle(self.page.clone(), self.exit_signal.clone())
     }
 
     /// Disarms the guard; call it when no server here can write any more. A stop in progress is
     /// finished. Returns when the guard has read it, so that a server that is started now is not
     /// taken for one of before; one that does not answer within a second is not waited for.
     pub fn disarm(&self) {
-        self.page.set_grant(Grant::NONE);
+        self.set_grant(Grant::NONE);
         if !self.is_heard(ACKNOWLEDGE_MAX) {
             tracing::warn!(pid = self.pid, "the guard does not answer: it may end the next server");
         }
@@ -188,6 +198,7 @@ impl Guard {
     /// The start time of the process cannot be read: the guard has only its own search.
     pub fn watch(&self, pid: i32) -> Result<(), Problem> {
         if let (Ok(number), Some(start)) = (u32::try_from(pid), start_ticks(pid)?) {
+            self.exit_signal.address(number);
             self.page.set_server(number, start);
             self.page.ring();
         }
@@ -210,7 +221,7 @@ impl Guard {
     /// Disarms the guard and lets it end.
     pub fn end(&self) {
         self.page.end.store(1, SeqCst);
-        self.page.set_grant(Grant::NONE);
+        self.set_grant(Grant::NONE);
         self.page.ring();
         wait_until(ACKNOWLEDGE_MAX, || self.is_exited());
         fs::remove_file(&self.pid_file).ok();
@@ -258,6 +269,11 @@ impl Guard {
             fenced_count,
             fence_last_ms: (fenced_count > 0).then(|| self.page.fence_last_ms.load(SeqCst)),
         }
+    }
+
+    fn set_grant(&self, grant: Grant) {
+        self.page.set_grant(grant);
+        self.exit_signal.follow(&self.page);
     }
 
     /// Writes the pid of this daemon into the page; `false` when the guard does not answer.

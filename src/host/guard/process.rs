@@ -13,10 +13,12 @@ use std::time::Duration;
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Pid, Signal, getpid, setpriority_process, setsid};
 
-use super::GUARD_FD;
+use super::exit_signal::ExitSignal;
 use super::memory::{Memory, PATH_BYTES_MAX};
+use super::resume_timer::ResumeTimer;
 use super::scan::Scan;
 use super::watched::Watched;
+use super::{GUARD_FD, PIPE_FD};
 use crate::host::clock;
 use crate::pure::cluster::Millis;
 use crate::pure::guard::Grant;
@@ -106,6 +108,7 @@ impl Quiet {
 
 struct Guard {
     page: Memory,
+    exit_signal: ExitSignal,
     scan: Scan,
     daemon: Watched,
     postmaster: Watched,
@@ -121,13 +124,16 @@ impl Guard {
         let path_bytes = page.read_path(&mut path);
         let scan = Scan::new(path, path_bytes)?;
         let (daemon, postmaster) = (Watched::default(), Watched::default());
-        Ok(Guard { page, scan, daemon, postmaster, search_at: 0, fence: None })
+        let exit_signal = ExitSignal::open(&format!("/proc/self/fd/{PIPE_FD}"))?;
+        Ok(Guard { page, exit_signal, scan, daemon, postmaster, search_at: 0, fence: None })
     }
 
     fn run(&mut self) {
         // Runs the code once, so that it is in memory before it is needed.
         self.scan.postmaster();
         Watched::new(number(getpid())).is_gone();
+        let timer = ResumeTimer::new();
+        timer.expect_within(Duration::ZERO);
         self.page.guard_pid.store(number(getpid()), SeqCst);
         loop {
             let bell = self.page.bell();
@@ -135,12 +141,14 @@ impl Guard {
             self.page.heartbeat.store(now, SeqCst);
             self.follow_daemon();
             self.follow_server();
+            self.exit_signal.follow(&self.page);
             self.page.hear(bell);
             let fencing = self.fence.as_ref().is_some_and(|fence| !fence.finished);
             if !grant.is_armed() && !fencing && self.may_end() {
                 return;
             }
             let pause = self.look(grant, now);
+            timer.expect_within(pause);
             self.page.sleep(bell, pause);
         }
     }
@@ -180,6 +188,7 @@ impl Guard {
 
     fn watch(&mut self, server: Watched) {
         self.postmaster = server;
+        self.exit_signal.address(self.postmaster.pid);
         // In this order the new one never counts as dead.
         self.page.postmaster_dead.store(0, SeqCst);
         self.page.postmaster_pid.store(self.postmaster.pid, SeqCst);

@@ -21,7 +21,7 @@ pub enum Fault {
     KillNode,
     /// All processes of all nodes at once.
     KillAll,
-    /// SIGSTOP, and SIGCONT after the time.
+    /// SIGSTOP, and SIGCONT after the time; a guard goes on by itself.
     FreezeDaemon,
     FreezeGuard,
     FreezePostgres,

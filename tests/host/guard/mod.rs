@@ -2,6 +2,7 @@
 mod home;
 mod moved;
 mod process;
+mod signalled;
 mod strays;
 
 use std::fs;
@@ -23,6 +24,7 @@ use home::{
 };
 
 use crate::stopwatch::Stopwatch;
+use crate::tracer::Traced;
 
 const ROLE: &str = "SURUS_GUARD_DAEMON";
 /// Time for which a guard is armed where something has to happen before its deadline, also on a busy machine.
@@ -159,13 +161,22 @@ async fn a_server_that_starts_under_a_passed_deadline_is_killed() {
 fn daemon() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
     let guard = guard(&home);
+    if let Ok(pid) = fs::read_to_string(home.join("server")) {
+        guard.watch(pid.parse().expect("a number")).expect("it is told");
+    }
     if home.join("arm").exists() {
         guard.arm(3, clock::now() + LEASE_MS).expect("it is armed");
     }
     fs::write(home.join("armed"), "").expect("it writes");
-    loop {
+    while !home.join("pause").exists() {
         guard.set_deadline(3, clock::now() + LEASE_MS);
         std::thread::sleep(ms(20));
+    }
+    guard.set_deadline(3, surus::pure::cluster::NEVER);
+    guard.is_seen().expect("it answers");
+    fs::write(home.join("paused"), "").expect("it writes");
+    loop {
+        std::thread::park();
     }
 }
 
@@ -325,7 +336,7 @@ async fn a_dead_or_hung_guard_is_noticed_and_replaced() {
     let mut server = made_up_server(&home, Path::new("/"));
     second.watch(server.id() as i32).expect("it is told");
     let hung = guard_pid(&home);
-    signal(hung, Signal::STOP);
+    let _stands_still = Traced::stop(hung.cast_signed());
     until_within("it to count as hung", ms(10_000), || !second.is_alive()).await;
     let third = guard(home.path());
     assert_ne!(third.view().pid, Some(hung));

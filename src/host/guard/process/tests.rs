@@ -12,7 +12,15 @@ fn guard_of(data: &Path) -> Guard {
     let (page, _) = Memory::create(bytes).expect("a page");
     let scan = Scan::new(path, bytes.len()).expect("there is /proc");
     let (daemon, postmaster) = (Watched::default(), Watched::default());
-    Guard { page, scan, daemon, postmaster, search_at: 0, fence: None }
+    Guard {
+        page,
+        exit_signal: ExitSignal::default(),
+        scan,
+        daemon,
+        postmaster,
+        search_at: 0,
+        fence: None,
+    }
 }
 
 /// The number of its stops, the time that the first took, and whether a postmaster has ended.

@@ -1,0 +1,123 @@
+//! Signals that reach both the daemon and the guard, as those of `pkill surus` do. Promise P1.
+use surus::pure::cluster::NEVER;
+
+use super::*;
+
+/// Time in which a server that was told to shut down at once would refuse clients.
+const SETTLE_MS: u64 = 300;
+
+async fn assert_runs(postgres: &Postgres<'_>, why: &str) {
+    sleep(ms(SETTLE_MS)).await;
+    assert!(postgres.connect().await.is_ok(), "{why}");
+}
+
+async fn kill(pid: u32) {
+    signal(pid, Signal::KILL);
+    until("its end", || !is_there(pid)).await;
+}
+
+/// A daemon in another process that has named this server to its guard.
+async fn daemon_of(postgres: &Postgres<'_>) -> Child {
+    let home = postgres.home;
+    fs::write(home.path().join("server"), postgres.server.id().to_string()).expect("it writes");
+    start_daemon(home, true).await
+}
+
+/// A daemon that finds the guard of the one before it, and neither arms it nor names the server.
+async fn next_daemon(home: &Home) -> Child {
+    for file in ["arm", "armed", "server"] {
+        fs::remove_file(home.path().join(file)).expect("the first has had it");
+    }
+    start_daemon(home, false).await
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Last {
+    Guard,
+    Daemon,
+    NextDaemon,
+}
+
+#[tokio::test]
+async fn the_end_of_the_last_of_the_two_shuts_postgresql_down() {
+    if !is_installed() {
+        return;
+    }
+    for last in [Last::Guard, Last::Daemon, Last::NextDaemon] {
+        let home = Home::new();
+        let postgres = Postgres::start(&home).await;
+        let mut daemon = daemon_of(&postgres).await;
+        if last == Last::NextDaemon {
+            daemon.kill().and_then(|()| daemon.wait()).expect("it ends");
+            daemon = next_daemon(&home).await;
+        }
+        let mut order = [guard_pid(&home), daemon.id()];
+        order.rotate_left(usize::from(last == Last::Guard));
+        kill(order[0]).await;
+        assert_runs(&postgres, "one of the two is left").await;
+        kill(order[1]).await;
+        until(&format!("its end after {last:?}"), || home.processes().is_empty()).await;
+        daemon.wait().expect("it has ended");
+    }
+}
+
+/// Surus is upgraded in a pause, by whatever means.
+/// Spec: PA-32.
+#[tokio::test]
+async fn in_a_pause_postgresql_outlives_both() {
+    if !is_installed() {
+        return;
+    }
+    for guard_is_last in [false, true] {
+        let home = Home::new();
+        let postgres = Postgres::start(&home).await;
+        let mut daemon = daemon_of(&postgres).await;
+        fs::write(home.path().join("pause"), "").expect("it writes");
+        until("the pause", || home.path().join("paused").exists()).await;
+        let mut order = [guard_pid(&home), daemon.id()];
+        order.rotate_left(usize::from(guard_is_last));
+        kill(order[0]).await;
+        kill(order[1]).await;
+        assert_runs(&postgres, "no lease ends in a pause").await;
+        daemon.wait().expect("it has ended");
+    }
+}
+
+/// Each replacement of a guard would be a failover.
+#[tokio::test]
+async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
+    if !is_installed() {
+        return;
+    }
+    let home = Home::new();
+    let postgres = Postgres::start(&home).await;
+    let first = guard(home.path());
+    first.watch(postgres.server.id().cast_signed()).expect("it is told");
+    first.arm(1, NEVER - 1).expect("it is armed");
+    kill(first.pid()).await;
+    drop(first);
+    assert_runs(&postgres, "the daemon lives").await;
+}
+
+#[tokio::test]
+async fn a_guard_that_is_stopped_keeps_its_deadline() {
+    if !is_installed() {
+        return;
+    }
+    let home = Home::new();
+    let postgres = Postgres::start(&home).await;
+    let last = Arc::new(AtomicU64::new(0));
+    postgres.write(last.clone()).await;
+    let guard = guard(home.path());
+    arm_for(&guard, 1_000);
+    let (deadline, watch) = (guard.handle().deadline().expect("it is armed"), Stopwatch::urgent());
+    // Again and again: no single signal may do.
+    until("the end", || {
+        signal(guard.pid(), Signal::STOP);
+        home.processes().is_empty()
+    })
+    .await;
+    let (last, most) = (last.load(SeqCst), 500 + watch.stood_still_ms());
+    assert!(last <= deadline + most, "{} ms late, {most} are allowed", last - deadline);
+    guard.end();
+}
