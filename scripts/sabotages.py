@@ -143,6 +143,8 @@ SABOTAGES = [
         ("statecharts/node.json",
          '"onError": { "target": "waiting_to_retry", "actions": ["forget_reinit", "forget_upstream"]',
          '"onError": { "target": "waiting_to_retry", "actions": ["forget_reinit"]')]),
+    ("data that are put back are not noticed", "copies", "expectation", [
+        (FLOW + "node/conditions.rs", "s.local.data_is_back && own.has_no_copy()", "false")]),
     # ---- lease arithmetic
     ("drift omitted", "lease", "P1", [
         (LEASE, "ttl_ms + ttl_ms.div_ceil(DRIFT)", "ttl_ms")]),

@@ -10,7 +10,7 @@ use super::fence::end_soon;
 use super::node::flow_actor::FlowActor;
 use super::node::{
     NodeContext, callbacks, certificates, cycle, daily_snapshot, data_disk, disks, monitor,
-    new_clients, remote_monitor, requests,
+    new_clients, remote_monitor, requests, returned_data,
 };
 use super::operations::{guard, inspect, propose};
 use super::signals::Signals;
@@ -134,6 +134,7 @@ fn begin_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     actix::spawn(guard::watch_guard(context.clone()));
     actix::spawn(data_disk::watch_disk(context.clone()));
+    actix::spawn(returned_data::watch_for_data(context.clone()));
     actix::spawn(disks::watch_room(context.clone()));
     actix::spawn(new_clients::watch_answers(context.clone()));
     actix::spawn(remote_monitor::keep_watch(context.clone()));

@@ -27,6 +27,8 @@ pub struct Basis {
     pub postmaster_alive: bool,
     /// PostgreSQL runs, and its data directory was removed under it.
     pub data_is_gone: bool,
+    /// Somebody else has put a cluster into the data directory since the last inspection.
+    pub data_is_back: bool,
     /// This node leads and does not write, and another member could take over.
     pub another_can_lead: bool,
     /// This node may not know yet what was agreed on while its daemon was away.

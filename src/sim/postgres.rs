@@ -84,6 +84,8 @@ pub struct Postgres {
     pub has_read: bool,
     /// The files are gone beneath the server, which does not know.
     pub removed: bool,
+    /// A person has put the data here since the last inspection.
+    pub is_put_back: bool,
     /// Clusters that were moved aside, for a person.
     pub aside: Vec<Cluster>,
     /// Starts so far.
@@ -106,6 +108,7 @@ impl Postgres {
             on_trial: false,
             has_read: false,
             removed: false,
+            is_put_back: false,
             aside: Vec::new(),
             generation: 0,
         }
@@ -288,7 +291,7 @@ impl Postgres {
     /// Removes the content of the data directory.
     pub fn empty(&mut self) {
         (self.data, self.unproven, self.on_trial) = (Data::Empty, false, false);
-        self.has_read = false;
+        (self.has_read, self.is_put_back) = (false, false);
     }
 
     /// Moves the content of the data directory aside.

@@ -117,6 +117,7 @@ impl Commits {
             methods: Vec::new(),
             postmaster_alive: true,
             data_is_gone: false,
+            data_is_back: false,
             guard: Some((EPOCH, 9_000)),
             now: 0,
             wall_clock: Timestamp::UNIX_EPOCH,

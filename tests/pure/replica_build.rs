@@ -546,6 +546,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         methods: vec![],
         postmaster_alive: false,
         data_is_gone: false,
+        data_is_back: false,
         guard: None,
         now: 0,
         wall_clock: Default::default(),

@@ -212,9 +212,9 @@ pub fn situation(context: &NodeContext) -> Situation {
     heard.insert(context.id, &own);
     let now = clock::now();
     let live = view.lease.held && view.lease.deadline.is_some_and(|at| now < at);
-    let (alive, gone) = {
+    let (alive, gone, back) = {
         let seen = context.seen.borrow();
-        (seen.server.postmaster_alive, seen.server.data_is_gone)
+        (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
     };
     Situation::compute(Sources {
         own: context.id,
@@ -230,6 +230,7 @@ pub fn situation(context: &NodeContext) -> Situation {
         methods: methods(context),
         postmaster_alive: alive,
         data_is_gone: gone,
+        data_is_back: back,
         guard: context.guarding.process.borrow().as_ref().and_then(|guard| guard.armed()),
         now,
         wall_clock: Timestamp::now(),

@@ -75,6 +75,8 @@ pub struct Observed {
     pub data: DataDirectory,
     /// True when PostgreSQL runs and its control file is no longer in the data directory.
     pub data_is_gone: bool,
+    /// True when the node waits for a copy, and somebody else has put a cluster into the data directory.
+    pub data_is_back: bool,
     /// True while a write beside the WAL has been waiting for longer than the ttl.
     pub disk_hangs: bool,
     /// True while no further segment of WAL fits on the disk.

@@ -39,6 +39,7 @@ pub mod remote_monitor;
 pub mod replay;
 mod report;
 pub mod requests;
+pub mod returned_data;
 pub mod room;
 pub mod scheduled_restart;
 mod second_primary;

@@ -32,8 +32,9 @@ pub async fn inspect(context: &Rc<NodeContext>) -> Result<Report, Problem> {
 pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     guard::find_guard(context).await;
     let server = context.server()?;
-    let found = server.inspect().await?;
-    if found.unfinished.is_some() && matches!(found.data, DataDirectory::Present { .. }) {
+    let marked = server.clone();
+    let is_marked = blocking(move || marked.unfinished()).await??.is_some();
+    if is_marked && matches!(server.inspect().await?.data, DataDirectory::Present { .. }) {
         let again = server.clone();
         server.held.changing(move || again.mark_finished()).await??;
     }
@@ -81,6 +82,7 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
         let mut seen = context.seen.borrow_mut();
         (seen.server.data, seen.server.data_is_gone, seen.local_copy.id) =
             (found.data, false, copy);
+        seen.server.data_is_back = false;
         seen.creation.is_finished = restored;
         seen.server.postmaster_alive = found.postmaster.is_some();
         if !seen.server.postmaster_alive {

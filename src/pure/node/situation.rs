@@ -76,6 +76,8 @@ pub struct LocalServer {
     pub postmaster_alive: bool,
     /// PostgreSQL runs, and its data directory was removed under it.
     pub data_is_gone: bool,
+    /// The node waits for a copy, and somebody else has put a cluster into its data directory.
+    pub data_is_back: bool,
     /// `pg_is_in_recovery()`; `None` while PostgreSQL does not answer.
     pub in_recovery: Option<bool>,
     /// It accepts connections, also where it refuses Surus's own login or query: then `in_recovery` is unknown.
@@ -238,6 +240,8 @@ pub struct Sources<'a> {
     pub postmaster_alive: bool,
     /// PostgreSQL runs, and its data directory was removed under it.
     pub data_is_gone: bool,
+    /// The node waits for a copy, and somebody else has put a cluster into its data directory.
+    pub data_is_back: bool,
     /// Lease and deadline of the armed guard; `None`: none is armed.
     pub guard: Option<(u64, Millis)>,
     /// This host's clock (CLOCK_BOOTTIME, ms), by which deadlines count.

@@ -84,6 +84,10 @@ pub enum Fault {
     /// The data directory is gone, and PostgreSQL with it; a scenario's, never drawn: it takes what
     /// was acknowledged with it, unless another copy has it.
     LoseData { target: Target },
+    /// PostgreSQL dies, and its data directory is moved away for a while; a scenario's, never drawn.
+    MoveData { target: Target, ms: Millis },
+    /// It is put back, unless something else lies there by now.
+    PutDataBack { node: usize },
     /// The operator asks for a new copy.
     Reinitialize { target: Target },
     /// The operator cancels the copy that is being made.

@@ -77,6 +77,9 @@ impl Fault {
             Fault::RemoveData { target } => {
                 format!("somebody removes the data under the server of {target}")
             }
+            Fault::MoveData { target, ms } => {
+                format!("the data directory of {target} is moved away for {ms} ms")
+            }
             Fault::LoseData { target } => format!("the data directory of {target} is gone"),
             _ => return None,
         })

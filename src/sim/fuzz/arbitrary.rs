@@ -213,7 +213,8 @@ pub fn situation(b: &mut Bytes) -> Situation {
     s.standby.may_be_promoted = b.flag();
     s.standby.never_followed = b.flag();
     s.policy.another_can_lead = b.flag();
-    s.local.data_is_gone = b.below(8) == 7;
+    let data = b.below(8);
+    (s.local.data_is_back, s.local.data_is_gone) = (data == 6, data == 7);
     s.timeline_behind_since = b.some(|b| b.below(4) as u32);
     s.timeline_diverged_from = b.some(|b| b.below(4) as u32);
     s.sync.version = b.below(4) as u64;

@@ -149,6 +149,26 @@ pub fn lose_all_data(world: &mut World, at: usize) {
     protect_only_kept(world);
 }
 
+/// Ends the server, and moves a whole copy away for `ms`.
+pub fn move_data(world: &mut World, at: usize, ms: Millis) {
+    let host = &mut world.hosts[at];
+    if host.postgres.cluster().is_none() || host.postgres.is_its_builds() || host.postgres.removed {
+        return;
+    }
+    host.end_postgres(false, &mut world.ctx);
+    host.postgres.move_aside();
+    world.ctx.after(ms, Event::Fault(Box::new(Fault::PutDataBack { node: at })));
+}
+
+/// Puts back what was moved aside last, where the data directory is empty and no copy is being made.
+pub fn put_data_back(world: &mut World, at: usize) {
+    let postgres = &mut world.hosts[at].postgres;
+    let is_free = postgres.data == Data::Empty && !postgres.is_its_builds();
+    if let Some(cluster) = postgres.aside.pop_if(|_| is_free) {
+        (postgres.data, postgres.is_put_back) = (Data::Present(cluster), true);
+    }
+}
+
 /// Removes the files while a server runs on them: sooner or later it dies of it.
 pub fn remove_data(world: &mut World, at: usize) {
     let server = world.hosts[at].postgres.server.as_ref();

@@ -36,6 +36,8 @@ pub fn inject(world: &mut World, fault: Fault) {
         | Fault::Unstick { .. }
         | Fault::Journal { .. }
         | Fault::LoseData { .. }
+        | Fault::MoveData { .. }
+        | Fault::PutDataBack { .. }
         | Fault::RemoveData { .. } => inject_machine(world, fault),
         Fault::CutOneWay { .. }
         | Fault::Isolate { .. }
@@ -91,6 +93,7 @@ fn is_slept_through(world: &World, fault: Fault) -> bool {
         | Fault::Freeze { target, .. }
         | Fault::Tag { target, .. }
         | Fault::KillPostgres { target }
+        | Fault::MoveData { target, .. }
         | Fault::LoseData { target } => world.network.is_asleep(hit(world, target)),
         _ => false,
     }
@@ -163,6 +166,8 @@ fn inject_machine(world: &mut World, fault: Fault) {
             world.hosts[node].disk.fate = fate;
         }
         Fault::LoseData { target } => hosts::lose_all_data(world, hit(world, target)),
+        Fault::MoveData { target, ms } => hosts::move_data(world, hit(world, target), ms),
+        Fault::PutDataBack { node } => hosts::put_data_back(world, node),
         Fault::RemoveData { target } => hosts::remove_data(world, hit(world, target)),
         _ => {}
     }

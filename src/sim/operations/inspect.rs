@@ -6,7 +6,7 @@ use crate::sim::host::Host;
 pub fn inspect(host: &mut Host) -> Progress {
     let postgres = &mut host.postgres;
     postgres.unproven &= !postgres.runs();
-    postgres.on_trial = false;
+    (postgres.on_trial, postgres.is_put_back) = (false, false);
     // A guard that is left over has nothing to guard where nothing runs.
     let is_left_over = host.guard.process.as_ref().is_some_and(|guard| guard.stray);
     if is_left_over && !postgres.runs() {

@@ -39,6 +39,7 @@ pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
         Guard::LeaderChanged => s.upstream.is_some() && s.upstream != node.upstream,
         Guard::PostmasterIsGone => !runs,
         Guard::IsTimelineBehind => is_timeline_behind(node, s),
+        Guard::DataIsBack => s.local.data_is_back && own.has_no_copy(),
         Guard::DataIsGone => runs && s.local.data_is_gone && !s.policy.paused,
         Guard::RestartAsked => s.requests.restart,
         Guard::UpstreamChanged => s.upstream.is_some() && s.upstream != node.upstream,

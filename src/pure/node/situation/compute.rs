@@ -85,6 +85,7 @@ fn local_server(s: &Sources, own: Option<&Facts>) -> LocalServer {
     LocalServer {
         postmaster_alive: s.postmaster_alive,
         data_is_gone: s.data_is_gone,
+        data_is_back: s.data_is_back,
         in_recovery: sql.map(|sql| sql.in_recovery),
         accepts_connections: sql.is_some() || own.is_some_and(|facts| facts.sql_failure.is_some()),
         timeline: sql.map_or(0, |sql| sql.timeline),

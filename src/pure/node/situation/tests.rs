@@ -86,6 +86,7 @@ pub(super) fn sources<'a>(
         methods: Vec::new(),
         postmaster_alive: true,
         data_is_gone: false,
+        data_is_back: false,
         guard: None,
         now: 0,
         wall_clock: Timestamp::UNIX_EPOCH,

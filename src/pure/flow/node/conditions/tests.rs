@@ -2,6 +2,7 @@
 use super::super::tests::{cluster, server, source};
 use super::*;
 use crate::pure::chart::{Implementation, Name};
+use crate::pure::cluster::facts::DataDirectory;
 use crate::pure::cluster::state::FailoverRequest;
 use crate::pure::cluster::sync::SyncStep;
 use crate::pure::flow::node::{CHART, Event};
@@ -62,7 +63,7 @@ type Bend = fn(&mut Node, &mut Situation);
 /// Each guard holds by one change of that situation.
 #[test]
 fn each_guard_has_its_own_condition() {
-    let cases: [(Guard, Bend); 24] = [
+    let cases: [(Guard, Bend); 25] = [
         (Guard::StopAsked, |_, s| s.requests.stop = true),
         (Guard::StopsInPause, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
         (Guard::MustStartFirst, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
@@ -85,6 +86,9 @@ fn each_guard_has_its_own_condition() {
             (node.timeline_behind_since, s.timeline_behind_since) = (5, Some(4));
         }),
         (Guard::DataIsGone, |_, s| s.local.data_is_gone = true),
+        (Guard::DataIsBack, |node, s| {
+            (node.inspection.data, s.local.data_is_back) = (DataDirectory::Empty, true);
+        }),
         (Guard::RestartAsked, |_, s| s.requests.restart = true),
         (Guard::SyncStepIsDue, |_, s| s.sync.step = Some(SyncStep::Publish(None))),
         (Guard::LeadsHere, |_, s| {
@@ -110,7 +114,9 @@ fn each_guard_has_its_own_condition() {
 /// The same changes where something else forbids it.
 #[test]
 fn no_guard_holds_where_one_of_its_conditions_is_missing() {
-    let cases: [(Guard, Bend); 19] = [
+    let cases: [(Guard, Bend); 21] = [
+        (Guard::DataIsBack, |_, s| s.local.data_is_back = true),
+        (Guard::DataIsBack, |node, _| node.inspection.data = DataDirectory::Empty),
         (Guard::MustStepDown, |_, s| {
             (s.standby.remote, s.local.in_recovery) = (Some(Remote::default()), Some(true));
         }),
