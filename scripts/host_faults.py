@@ -8,6 +8,7 @@ from blind_faults import BLIND_FAULTS
 
 GUARD, PROCESS = "src/host/guard/mod.rs", "src/host/guard/process.rs"
 LAUNCH, SCAN = "src/host/guard/launch.rs", "src/host/guard/scan.rs"
+EXIT_SIGNAL, RETURNED = "src/host/guard/exit_signal.rs", "src/host/node/returned_data.rs"
 BESIDE, NODE_WATCHDOG = "src/host/operations/guard.rs", "src/host/node/watchdog.rs"
 START, STOP = "src/host/operations/start_stop.rs", "src/host/postgres/stop.rs"
 HELD, INHABITANTS = "src/host/postgres/held.rs", "src/host/postgres/inhabitants.rs"
@@ -31,6 +32,18 @@ EFFECTIVE, DYNAMIC = "src/pure/config/effective.rs", "src/pure/config/dynamic.rs
 ANSWERS = "src/pure/patroni/"
 
 HOST_FAULTS = [
+    # ---- signals to daemon and guard, and data that are put back
+    ("guard", "both end: as the last it leaves PostgreSQL running", PROCESS, "[[self.exit_signal.follow(&self.page);]]", ""),
+    ("guard", "both end: it does not know whom to signal", PROCESS, "[[self.exit_signal.address(self.postmaster.pid);]]", ""),
+    ("guard", "both end: the daemon does not know whom to signal", GUARD, "[[self.exit_signal.address(number);]]", ""),
+    ("guard", "both end: the next daemon does not know whom to signal", LAUNCH, "[[signal.address(pid);]]", ""),
+    ("guard", "both end: the daemon misses the pause", GUARD, "if [[self.1.follow(&self.0)]] {", "false"),
+    ("guard", "both end: a pause is none", EXIT_SIGNAL, "[[page.grant().can_end()]]", "page.grant().is_armed()"),
+    ("guard", "both end: to let go of a dead one stops PostgreSQL", EXIT_SIGNAL, "[[self.set(libc::F_SETFL, 0);]]", ""),
+    ("guard", "SIGSTOP lasts", "src/host/guard/resume_timer.rs", "ResumeTimer([[is_made.then_some(timer)]])", "None"),
+    ("copies", "put back: data count while they grow", RETURNED, "([[bytes == before]] ||", "true"),
+    ("copies", "put back: the own copy counts", RETURNED, "[[server.unfinished()?.is_none()]]", "true"),
+    ("copies", "put back: the flow is not told", CYCLE, "data_is_back: [[back]],", "false"),
     # ---- the guard's process
     ("guard", "it stops only what its search finds", PROCESS, "[[self.postmaster.signal(signal);]]", ""),
     ("guard", "an unsure search ends the stop", PROCESS, "} else if [[seen.sure]] {", "true"),
@@ -87,7 +100,7 @@ HOST_FAULTS = [
      "guard.filter(|g| [[g.armed().is_none()]])", "true"),
     # ---- is it stopped, who runs here
     ("stop", "a stop is done when the postmaster has ended", STOP, "if [[left == Presence::default()]] {", "true"),
-    ("stop", "orphans go on", STOP, "[[blocking(move || server.end_orphans()).await??;]]", "drop(server);"),
+    ("stop", "orphans go on", STOP, "[[self.end_orphans()?;]]", ""),
     ("stop", "a server that hears nothing is never killed", STOP, "[[signal(postmaster, Signal::KILL)?;]]", ""),
     ("stop", "a failed search is no server", STOP, "seen => return [[seen]],", "Ok(seen.ok().flatten())"),
     ("stop", "a moved directory hides its server", INHABITANTS,

@@ -6,6 +6,7 @@ mod postmaster;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -15,6 +16,7 @@ use crate::host::node::{NodeContext, second_primary};
 use crate::host::postgres::processes::blocking;
 use crate::host::postgres::query::Monitor;
 use crate::host::postgres::refusal::Refusal;
+use crate::host::postgres::session::Session;
 use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
 use crate::pure::config::POLL_MS_MAX;
 use crate::pure::consensus::io::Input;
@@ -28,6 +30,12 @@ pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
 thread_local! {
     /// The one monitoring connection of this thread; taken out while it is in use.
     static MONITOR: RefCell<Option<Monitor>> = const { RefCell::new(None) };
+}
+
+/// The monitoring connection, for short questions that cannot wait for a login; `None`: there is none, or a poll waits
+/// for its answer.
+pub fn session() -> Option<Arc<Session>> {
+    MONITOR.with_borrow(|monitor| monitor.as_ref()?.session())
 }
 
 /// Polls once in `loop_wait` or [`POLL_MS_MAX`], at each request of the consensus, and after each change.

@@ -1,6 +1,7 @@
 //! Promotion of a standby, as the leader that the log names.
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::host::clock;
@@ -81,14 +82,16 @@ async fn stands_still(server: &Server, limit: Millis) {
 pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report, Problem> {
     let server = context.server()?;
     guard::must_be_armed(context, own_epoch(context).await)?;
-    start_stop::must_be_ours(context, &server).await?;
+    // Clients wait: a login would take as long as the promotion, and each look at the control file is a process.
+    let (session, control) = server.before_promotion(monitor::session()).await?;
+    start_stop::must_be_ours_by(context, &server, &control).await?;
     if has_led(context, timeline) {
         tracing::info!(
             "this node has led under the same lease: it goes back, and a leader is chosen anew"
         );
         return Ok(Report::HasLed);
     }
-    let session = server.skip_timelines(timeline).await?;
+    server.skip_timelines_by(session.as_deref(), &control, timeline).await?;
     let files = config_files::apply_as_primary(context, &server).await?;
     logical_slots::drop_unready(context, &server, timeline).await;
     let first = match context.view().cluster.waits_from_the_start(&context.dynamic()) {
@@ -160,7 +163,7 @@ async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, fir
 /// Promotes, and gives up a restore_command that hangs, or that may have ended PostgreSQL.
 async fn leave_recovery(
     context: &Rc<NodeContext>,
-    (server, session): (&Server, Option<Session>),
+    (server, session): (&Server, Option<Arc<Session>>),
     timeline: u32,
 ) -> Result<(u32, Lsn), Problem> {
     let patience = Duration::from_millis(patience(context, server).await?.restore_ms);
@@ -210,7 +213,7 @@ async fn tell_waiting(
 /// newest WAL, the file may still be on its way, and is asked for again until `patience` is over.
 async fn end_recovery_with_archive(
     context: &Rc<NodeContext>,
-    (server, session): (&Server, Option<Session>),
+    (server, session): (&Server, Option<Arc<Session>>),
     timeline: u32,
     patience: Duration,
 ) -> Result<Option<(u32, Lsn)>, Problem> {
@@ -248,7 +251,7 @@ async fn end_recovery_again(
 /// PostgreSQL. `reserved` is the timeline that was set aside for this lease.
 async fn end_recovery(
     context: &Rc<NodeContext>,
-    (server, session): (&Server, Option<Session>),
+    (server, session): (&Server, Option<Arc<Session>>),
     reserved: u32,
 ) -> Result<(u32, Lsn), Problem> {
     // Much has been asked and written since the first look: the guard may have ended.

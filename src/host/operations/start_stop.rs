@@ -14,6 +14,7 @@ use crate::host::postgres::stop::StoppedBy;
 use crate::pure::cluster::facts::Phase;
 use crate::pure::flow::node::State;
 use crate::pure::operation::{Report, StartAs, StopMode};
+use crate::pure::postgres::control::Control;
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::state::{PgState, Role};
 use crate::pure::postgres::version::{Feature, Version};
@@ -156,9 +157,24 @@ async fn let_pg_ctl_see(context: &NodeContext, server: &Server) -> Result<(), Pr
 /// # Errors
 /// It is another cluster's data, or cannot be read.
 pub async fn must_be_ours(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    if context.view().cluster.system_identifier().is_none() {
+        return Ok(());
+    }
+    must_be_ours_by(context, server, &server.control().await?).await
+}
+
+/// As [`must_be_ours`], by a control file that was read just now.
+///
+/// # Errors
+/// It is another cluster's data, or the copy cannot be numbered.
+pub async fn must_be_ours_by(
+    context: &NodeContext,
+    server: &Server,
+    control: &Control,
+) -> Result<(), Problem> {
     let view = context.view();
     let Some(cluster) = view.cluster.system_identifier() else { return Ok(()) };
-    let found = server.control().await?.system_identifier;
+    let found = &control.system_identifier;
     if found == cluster {
         context.seen.borrow_mut().local_copy.id = server.number_copy().await?;
         return Ok(());

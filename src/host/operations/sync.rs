@@ -125,7 +125,7 @@ mod tests {
         let (asks, asked) = std::sync::mpsc::channel();
         let login = serving(move |question| {
             asks.send(question.contains("'SyncRep'")).ok();
-            match question.contains("postmaster_start_time") {
+            match question.contains("surus_facts") {
                 true => facts(false, 1),
                 false => vec![("names", String::from("n2"))],
             }

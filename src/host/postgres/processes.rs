@@ -107,7 +107,8 @@ pub(super) fn read(pid: i32, file: &str) -> Result<Option<Vec<u8>>, Problem> {
 /// Of a process that begins another program meanwhile, a file that is read piece by piece would be cut short.
 fn in_one_piece(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(PIECE);
-    fs::File::open(path)?.read_to_end(&mut bytes)?;
+    // As a file it would be asked for its size first, which is 0: two more calls for each process of the host.
+    fs::File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

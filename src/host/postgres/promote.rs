@@ -11,6 +11,7 @@ use super::processes::{blocking, handles_hangup};
 use super::refusal::Refusal;
 use super::session::{Session, literal};
 use super::timelines::skip;
+use crate::pure::postgres::control::Control;
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::problem::{Problem, ResultExt, problem};
 
@@ -20,11 +21,12 @@ const STEP: Duration = Duration::from_millis(10);
 const BEGINS_MAX: Duration = Duration::from_secs(5);
 
 /// Asks for timeline and position; needs a transaction id, which a server in recovery or shutdown
-/// refuses. To be rolled back: a commit would be the new leader's first.
-const POSITION: &str = "SELECT pg_catalog.txid_current() IS NOT NULL, \
+/// refuses. It is rolled back: a commit would be the new leader's first. One message, so that no other question on the
+/// same session comes between.
+const POSITION: &str = "BEGIN; SELECT pg_catalog.txid_current() IS NOT NULL, \
     ('x' || pg_catalog.substr(pg_catalog.pg_walfile_name(\
         pg_catalog.pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
-    pg_catalog.pg_current_wal_flush_lsn()";
+    pg_catalog.pg_current_wal_flush_lsn(); ROLLBACK";
 
 /// The timeline of the last checkpoint.
 const CHECKPOINTED: &str = "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()";
@@ -41,16 +43,16 @@ impl Server {
     /// The same with a session that is open already: clients wait, and a login takes as long as the promotion.
     pub async fn promote_with(
         &self,
-        open: Option<Session>,
+        open: Option<Arc<Session>>,
         timeout: Duration,
     ) -> Result<(u32, Lsn), Problem> {
         let (begun, log_start) = (Instant::now(), self.log_bytes());
         let postmaster = self.running().await?;
         let mut session = match open.filter(|open| !open.is_closed()) {
-            None => self.session("Surus promote").await.ok(),
+            None => self.promotion_session().await,
             open => open,
         };
-        if !in_recovery(session.as_ref()).await.is_ok_and(|answer| !answer) {
+        if !in_recovery(session.as_deref()).await.is_ok_and(|answer| !answer) {
             let server = self.clone();
             let pid = postmaster.pid;
             let order = move || {
@@ -70,23 +72,23 @@ impl Server {
                 let said = self.reason_since(log_start);
                 return Err(problem!("PostgreSQL died while it was promoted{said}"));
             }
-            if session.as_ref().is_none_or(Session::is_closed) {
+            if session.as_deref().is_none_or(Session::is_closed) {
                 let opened = Session::open(&self.connection, "Surus promote").await;
                 if opened.as_ref().is_err_and(Refusal::is_denied)
                     && let Some(position) = self.written_position().await?
                 {
                     return Ok(position);
                 }
-                session = opened.ok();
+                session = opened.ok().map(Arc::new);
             }
-            match in_recovery(session.as_ref()).await {
+            match in_recovery(session.as_deref()).await {
                 // A question that is lost now says nothing of the promotion: it is asked again.
-                Ok(false) => match self.position(session.as_ref()).await {
+                Ok(false) => match self.position(session.as_deref()).await {
                     Ok(position) => return Ok(position),
                     Err(text) => (problem, session) = (format!(": {text}"), None),
                 },
                 Ok(true) => {}
-                Err(text) => problem = format!(": {text}"),
+                Err(text) => (problem, session) = (format!(": {text}"), None),
             }
             tokio::time::sleep(STEP).await;
         }
@@ -122,16 +124,39 @@ impl Server {
     ///
     /// # Errors
     /// A higher number would be begun: under this lease the number was used before.
-    pub async fn skip_timelines(&self, wanted: u32) -> Result<Option<Session>, Problem> {
-        let (session, control) = tokio::join!(self.session("Surus promote"), self.control());
-        let (session, control) = (session.ok(), control?);
+    pub async fn skip_timelines(&self, wanted: u32) -> Result<Option<Arc<Session>>, Problem> {
+        let (session, control) = self.before_promotion(None).await?;
+        self.skip_timelines_by(session.as_deref(), &control, wanted).await.map(|()| session)
+    }
+
+    /// The control file, and a session unless the server refuses one: `open`, or a new one.
+    pub async fn before_promotion(
+        &self,
+        open: Option<Arc<Session>>,
+    ) -> Result<(Option<Arc<Session>>, Control), Problem> {
+        let session = async { if open.is_some() { open } else { self.promotion_session().await } };
+        let (session, control) = tokio::join!(session, self.control());
+        Ok((session, control?))
+    }
+
+    async fn promotion_session(&self) -> Option<Arc<Session>> {
+        self.session("Surus promote").await.ok().map(Arc::new)
+    }
+
+    /// As [`Server::skip_timelines`], with the results of [`Server::before_promotion`].
+    pub async fn skip_timelines_by(
+        &self,
+        session: Option<&Session>,
+        control: &Control,
+        wanted: u32,
+    ) -> Result<(), Problem> {
         // Without a session the control file shows it: a primary may have no connection left for us.
         let by_file = control.state != "in production";
-        let recovers = in_recovery(session.as_ref()).await.unwrap_or(by_file);
+        let recovers = in_recovery(session).await.unwrap_or(by_file);
         if wanted == 0 || !recovers {
-            return Ok(session); // set aside by an older version, or promoted before the daemon died
+            return Ok(()); // set aside by an older version, or promoted before the daemon died
         }
-        let received = match &session {
+        let received = match session {
             Some(session) => session.value(RECEIVED).await.ok().flatten(),
             None => None,
         };
@@ -139,14 +164,17 @@ impl Server {
         let own = control.position().0.max(received);
         let server = self.clone();
         let skips = move || skip(&server.data_dir.join("pg_wal"), own, wanted, server.files());
-        self.held.changing(skips).await?.map(|()| session)
+        self.held.changing(skips).await?
     }
 
     async fn position(&self, session: Option<&Session>) -> Result<(u32, Lsn), Problem> {
         let session = session.ok_or("the connection was lost")?;
-        session.run("BEGIN").await?;
-        let rows = session.rows(POSITION).await?;
-        session.run("ROLLBACK").await?;
+        let rows = session.rows(POSITION).await;
+        if rows.is_err() {
+            // An error ends the message before its last statement.
+            session.run("ROLLBACK").await?;
+        }
+        let rows = rows?;
         let row = rows.first().ok_or("PostgreSQL did not say where it is")?;
         let timeline = row.get(1).and_then(|text| text.parse().ok());
         let lsn = row.get(2).and_then(|text| text.parse().ok());

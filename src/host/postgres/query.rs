@@ -1,4 +1,5 @@
 //! The monitoring query: all facts about a running server in one answer.
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
@@ -14,7 +15,11 @@ use crate::pure::problem::Problem;
 /// One statement for PostgreSQL 13 to 18. Functions that recovery forbids stand behind a CASE. Once
 /// nothing streams, the control file may be a timeline behind the WAL that was received and
 /// replayed: the names of the WAL files show it.
+///
+/// It is prepared with the first question of a session: to plan it takes four times as long as to run it, and a change of
+/// the leader waits for several answers. No view of all settings is read, which would take longer still.
 const FACTS: &str = r#"
+PREPARE surus_facts AS
 WITH here AS (SELECT pg_catalog.pg_is_in_recovery() AS rec),
 receiver AS (
     SELECT status, received_tli, latest_end_lsn FROM pg_catalog.pg_stat_wal_receiver LIMIT 1)
@@ -48,8 +53,7 @@ SELECT here.rec AS in_recovery,
         THEN 'in archive recovery' END AS replication_state,
     (SELECT latest_end_lsn FROM receiver) AS latest_end_lsn,
     pg_catalog.current_setting('synchronous_standby_names') AS synchronous_standby_names,
-    (SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'synchronous_commit')
-        AS synchronous_commit,
+    pg_catalog.current_setting('synchronous_commit') AS synchronous_commit,
     (SELECT redo_lsn FROM pg_catalog.pg_control_checkpoint()) AS redo_lsn,
     (SELECT pg_catalog.json_agg(pg_catalog.to_jsonb(slot) ORDER BY slot_name)
         FROM pg_catalog.pg_replication_slots slot) AS slots,
@@ -60,13 +64,16 @@ SELECT here.rec AS in_recovery,
         'replay_lsn', replay_lsn::text)
         ORDER BY application_name, pid)
         FROM pg_catalog.pg_stat_replication) AS replication
-FROM here"#;
+FROM here;
+EXECUTE surus_facts"#;
+/// Each later question of that session.
+const FACTS_AGAIN: &str = "EXECUTE surus_facts";
 
 /// Keeps one connection open and asks over it; a login that is refused is tried again with a pause.
 #[derive(Default)]
 pub struct Monitor {
     connection: Connection,
-    session: Option<Session>,
+    session: Option<Arc<Session>>,
     refused: Option<Refused>,
 }
 
@@ -92,7 +99,7 @@ impl Monitor {
         }
         // Taken out: after a failure or a cancellation a half-read session is not used again.
         if let Some(session) = self.session.take() {
-            match ask(&session).await {
+            match ask(&session, FACTS_AGAIN).await {
                 Ok(facts) => {
                     self.session = Some(session);
                     return Ok(facts);
@@ -101,10 +108,16 @@ impl Monitor {
                 Err(_) => {}
             }
         }
-        let session = self.open().await?;
-        let facts = ask(&session).await.map_err(Refusal::Failed)?;
+        let session = Arc::new(self.open().await?);
+        let facts = ask(&session, FACTS).await.map_err(Refusal::Failed)?;
         self.session = Some(session);
         Ok(facts)
+    }
+
+    /// The connection over which the last answer came, while it is open. Whoever shares it leaves no transaction open
+    /// and changes no setting.
+    pub fn session(&self) -> Option<Arc<Session>> {
+        self.session.clone().filter(|session| !session.is_closed())
     }
 
     async fn open(&mut self) -> Result<Session, Refusal> {
@@ -124,8 +137,8 @@ impl Monitor {
     }
 }
 
-async fn ask(session: &Session) -> Result<SqlFacts, Problem> {
-    let rows = session.rows(FACTS).await?;
+async fn ask(session: &Session, question: &str) -> Result<SqlFacts, Problem> {
+    let rows = session.rows(question).await?;
     let row = rows.first().ok_or("PostgreSQL gave no facts")?;
     facts(row).ok_or_else(|| "PostgreSQL gave facts that cannot be read".into())
 }

@@ -86,6 +86,8 @@ impl Server {
     ) -> i32 {
         let mut since: Option<(Run, Instant)> = None;
         loop {
+            // First: a stop or a promotion is over by then as a rule, and each search would slow it down.
+            tokio::time::sleep(STEP).await;
             let server = self.clone();
             let child = blocking(move || find(&server)).await;
             since = match (child.and_then(|found| found).ok().flatten(), since) {
@@ -98,7 +100,6 @@ impl Server {
                 (Some(run), _) => Some((run, Instant::now())),
                 (None, _) => None,
             };
-            tokio::time::sleep(STEP).await;
         }
     }
 

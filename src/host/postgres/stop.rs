@@ -73,9 +73,7 @@ impl Server {
                 by = by.max(self.end(&postmaster, mode, escalate_after).await?);
             }
             let server = self.clone();
-            blocking(move || server.end_orphans()).await??;
-            let server = self.clone();
-            let left = blocking(move || server.presence()).await??;
+            let left = blocking(move || server.left_without_orphans()).await??;
             if left == Presence::default() {
                 break;
             }
@@ -91,6 +89,16 @@ impl Server {
             clean: control.clean(),
             by,
         })
+    }
+
+    /// The processes that are left once orphans were ended; one search where there are none. Blocks.
+    fn left_without_orphans(&self) -> Result<Presence, Problem> {
+        if self.presence() == Ok(Presence::default()) {
+            self.held.forget_ended();
+            return Ok(Presence::default());
+        }
+        self.end_orphans()?;
+        self.presence()
     }
 
     /// Finds the postmaster, retrying for [`LOOK_MAX`] while the search fails; one that is held
