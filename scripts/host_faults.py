@@ -41,6 +41,8 @@ HOST_FAULTS = [
     ("guard", "both end: a pause is none", EXIT_SIGNAL, "[[page.grant().can_end()]]", "page.grant().is_armed()"),
     ("guard", "both end: to let go of a dead one stops PostgreSQL", EXIT_SIGNAL, "[[self.set(libc::F_SETFL, 0);]]", ""),
     ("guard", "SIGSTOP lasts", "src/host/guard/resume_timer.rs", "ResumeTimer([[is_made.then_some(timer)]])", "None"),
+    ("cycle", "housekeeping: a grant waits for it", CYCLE, "while view.changed().await.is_ok() && [[is_in_force()]] {", "false"),
+    ("cycle", "housekeeping: a view is judged by the configuration before", CYCLE, "is_ok() && [[is_in_force()]] {", "true"),
     ("copies", "put back: data count while they grow", RETURNED, "([[bytes == before]] ||", "true"),
     ("copies", "put back: the own copy counts", RETURNED, "[[server.unfinished()?.is_none()]]", "true"),
     ("copies", "put back: the flow is not told", CYCLE, "data_is_back: [[back]],", "false"),

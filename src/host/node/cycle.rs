@@ -1,16 +1,18 @@
 //! The cycle: computes the situation on every change and at least once in `loop_wait`, and sends it
 //! to the node's flow. Also runs the housekeeping, once in `loop_wait`.
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::Addr;
+use actix::Recipient;
 use jiff::Timestamp;
+use tokio::sync::watch;
 
 use crate::host::clock;
 use crate::host::node::config_files;
-use crate::host::node::flow_actor::{FlowActor, SituationChanged};
+use crate::host::node::flow_actor::SituationChanged;
 use crate::host::node::{
     NodeContext, awaited_slots, callbacks, certificates, histories, logical_slots, monitor,
     patroni_cache, replay, slots, unarchived, upstream_login, watchdog,
@@ -29,20 +31,20 @@ use crate::pure::view::{View, silent};
 const FACTS_AGAIN_MS: u64 = 200;
 
 /// Runs the cycles until the node's flow has ended.
-pub async fn run_cycles(context: Rc<NodeContext>, node: Addr<FlowActor>) {
-    let mut view = context.view.clone();
+pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
+    let (node, mut view) = (node.into(), context.view.clone());
     let mut pulse_at = clock::now();
     while !context.is_over.get() {
         view.mark_unchanged();
         refresh_dynamic(&context);
         run_scheduled_restart(&context);
-        callbacks::adopted(&context);
-        callbacks::gave_up(&context);
-        watchdog::keep_watchdog(&context, false);
-        node.do_send(SituationChanged(Arc::new(situation(&context))));
+        send_situation(&context, &node);
         if clock::now() >= pulse_at || context.wake.housekeeping.replace(false) {
             pulse_at = clock::now() + context.dynamic().loop_wait_ms;
-            pulse(&context).await;
+            tokio::select! {
+                () = pulse(&context) => {}
+                never = follow_view(&context, &node, view.clone()) => match never {},
+            }
         }
         let nap = Duration::from_millis(next_wake(&context, pulse_at));
         tokio::select! {
@@ -51,6 +53,32 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: Addr<FlowActor>) {
             () = tokio::time::sleep(nap) => {}
         }
     }
+}
+
+fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>) {
+    callbacks::adopted(context);
+    callbacks::gave_up(context);
+    watchdog::keep_watchdog(context, false);
+    node.do_send(SituationChanged(Arc::new(situation(context))));
+}
+
+/// Sends the situation of each new view while the housekeeping waits for PostgreSQL or a disk: a grant does not wait
+/// with it. A new configuration does, and all after it: the housekeeping goes by one.
+async fn follow_view(
+    context: &Rc<NodeContext>,
+    node: &Recipient<SituationChanged>,
+    mut view: watch::Receiver<Arc<View>>,
+) -> Infallible {
+    let is_in_force = || context.seen.borrow().versions.dynamic == config_version(&context.view());
+    while view.changed().await.is_ok() && is_in_force() {
+        send_situation(context, node);
+    }
+    std::future::pending().await
+}
+
+/// `None`: the cluster has no configuration yet.
+fn config_version(view: &View) -> Option<u64> {
+    view.cluster.config.as_ref().map(|_| view.cluster.config_version)
 }
 
 /// Milliseconds until the next cycle: until the housekeeping, the lease's deadline or a scheduled
@@ -103,7 +131,7 @@ fn new_second_primaries(context: &NodeContext) -> Option<String> {
 /// Puts the replicated configuration into force for the decisions that follow.
 pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     let view = context.view();
-    let version = view.cluster.config.as_ref().map(|_| view.cluster.config_version);
+    let version = config_version(&view);
     if context.seen.borrow().versions.dynamic == version {
         return;
     }

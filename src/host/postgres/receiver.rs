@@ -30,6 +30,7 @@ impl Server {
     /// The files are not in force or the process has not ended in time, or PostgreSQL does not answer.
     pub async fn end_receiver(&self) -> Result<(), Problem> {
         let begun = Instant::now();
+        // A new one, though that takes its time: an older one may have read the files before the postmaster has.
         let session = self.session("Surus detach").await?;
         let (mut absent, mut ordered) = (0, None);
         loop {

@@ -6,6 +6,7 @@ use super::*;
 use crate::host::deadline::lock;
 use crate::host::guard::{Guard, GuardHandle};
 use crate::host::node::certificates::Warned;
+use crate::host::node::flow_actor::FlowActor;
 use crate::host::node::made_up::{MadeUp, within};
 use crate::pure::cluster::slots::Orphans;
 use crate::pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};

@@ -1,5 +1,6 @@
 use super::*;
 use crate::host::deadline::lock;
+use crate::host::node::flow_actor::FlowActor;
 use crate::host::node::made_up::{MadeUp, within};
 use crate::host::postgres::made_up::{Process, listening};
 use crate::host::watchdog::Watchdog;
@@ -60,6 +61,40 @@ async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
     drop((asked, listener));
     let is_known = || node.context.dynamic().ttl_ms == 40_000;
     assert!(within(Duration::from_secs(60), is_known).await, "it waits for the next housekeeping");
+}
+
+/// The newest reserved timeline of the situations that it was sent.
+struct Flow(Rc<std::cell::Cell<u32>>);
+
+impl actix::Actor for Flow {
+    type Context = actix::Context<Flow>;
+}
+
+impl actix::Handler<SituationChanged> for Flow {
+    type Result = ();
+    fn handle(&mut self, sent: SituationChanged, _: &mut actix::Context<Flow>) {
+        self.0.set(sent.0.cluster.reserved_timeline);
+    }
+}
+
+/// With twenty slots a promotion began a tenth of a second late, and on a slow disk seconds.
+#[actix::test]
+async fn a_grant_does_not_wait_for_the_housekeeping() {
+    let node = MadeUp::new("");
+    let (listener, login) = listening().await;
+    node.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+    node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
+    node.context.seen.borrow_mut().shown.sentence.clear();
+    let told = Rc::<std::cell::Cell<u32>>::default();
+    actix::spawn(run_cycles(node.context.clone(), actix::Actor::start(Flow(told.clone()))));
+    let _asked = listener.accept().await.expect("PostgreSQL is asked for its settings");
+    node.see(|view| view.cluster.timeline = 7);
+    assert!(within(Duration::from_secs(60), || told.get() == 7).await);
+    let is_kept = || !node.context.seen.borrow().shown.sentence.is_empty();
+    assert!(!is_kept(), "the housekeeping has ended first");
+    node.see(|view| (view.cluster.timeline, view.cluster.config) = (8, Some(json!({"ttl": 40}))));
+    assert!(within(Duration::from_secs(60), || told.get() == 8).await);
+    assert_eq!(node.context.dynamic().ttl_ms, 40_000, "it was judged by the one before");
 }
 
 #[actix::test]
