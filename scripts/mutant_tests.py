@@ -23,8 +23,8 @@ ALIKE_MAX = 12
 REAL = ["host", "postgres", "cluster"]
 ORDER = [*SHARED, "program", *REAL]
 # Whole clusters: the tests that need no network or disk of their own.
-CLUSTERS = ["adopt", "bootstrap", "builds", "disk_errors", "foreign", "leader_loss", "logical_slots", "members", "node_loss", "pause",
-            "recipe", "removal", "rewind", "settings", "single", "slots", "standby", "standby_archive", "stops", "sync", "wiped", "witness"]
+CLUSTERS = ["adopt", "bootstrap", "builds", "disk_errors", "foreign", "leader_loss", "logical_slots", "members", "moved", "node_loss",
+            "pause", "recipe", "removal", "rewind", "settings", "single", "slots", "standby", "standby_archive", "stops", "sync", "wiped", "witness"]
 # Slices of what the simulator runs, as one more test each.
 SEEDS = [["sim", "--jobs", "1", "--seeds", "0..40"], ["sim", "--jobs", "1", "--clustered", "--seeds", "0..160"]]
 
