@@ -278,6 +278,6 @@ mod tests {
         let owners = Rc::strong_count(&node.context);
         begin_tasks(&node.context, Context::<FlowActor>::new().address());
         // Each of them has the context as well.
-        assert_eq!(Rc::strong_count(&node.context), owners + 7);
+        assert_eq!(Rc::strong_count(&node.context), owners + 8);
     }
 }
