@@ -10,6 +10,7 @@ use super::parts;
 use crate::host::directories::refuse_overlap;
 use crate::host::listen;
 use crate::host::peer::{Flaw, Pki};
+use crate::host::postgres::files::is_not_data;
 use crate::host::programs::{
     data_version, find_bin_dir, missing_programs, select_bin_dir, version_of,
 };
@@ -206,10 +207,5 @@ fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
 
 /// True for a directory with only dot files and `lost+found`.
 fn is_empty(dir: &Path) -> bool {
-    std::fs::read_dir(dir).is_ok_and(|entries| {
-        entries.flatten().all(|entry| {
-            let name = entry.file_name();
-            name == "lost+found" || name.to_string_lossy().starts_with('.')
-        })
-    })
+    std::fs::read_dir(dir).is_ok_and(|all| all.flatten().all(|entry| is_not_data(&entry.path())))
 }

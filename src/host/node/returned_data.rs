@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::host::node::NodeContext;
 use crate::host::postgres::Server;
-use crate::host::postgres::disk::bytes_in;
+use crate::host::postgres::disk::exact_bytes_in;
 use crate::host::postgres::processes::blocking;
 use crate::pure::cluster::facts::{DataDirectory, Phase};
-use crate::pure::problem::Problem;
+use crate::pure::problem::{Problem, problem};
 
 /// Pause between two looks. Data count once their size has not changed for so long: `cp` may write the control file
 /// long before the last table, and no server may start on a part.
@@ -25,14 +25,15 @@ pub async fn watch_for_data(context: Rc<NodeContext>) {
 
 /// Notes whether data are there, of which the last look found `before` bytes; returns their size now.
 async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
+    let runs = context.seen.borrow().server.postmaster_alive;
     let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
-        Some(server) => blocking(move || bytes_of_others(&server)).await.and_then(|found| found),
+        Some(server) => blocking(move || bytes_of_others(&server, runs)).await.flatten(),
         None => Ok(None),
     };
     let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();
     let server = &mut context.seen.borrow_mut().server;
-    // Whoever has started a server on them has finished.
-    server.data_is_back = bytes.is_some() && (bytes == before || server.postmaster_alive);
+    // A server is started on them when they are complete.
+    server.data_is_back = bytes.is_some() && (bytes == before || runs);
     if server.data_is_back {
         tracing::info!("the data directory holds a cluster that this node has not copied there");
         context.wake.cycle.notify_one();
@@ -47,11 +48,18 @@ fn waits_for_copy(context: &NodeContext) -> bool {
 }
 
 /// The size of a cluster that is not a copy of this node's; `None`: there is none. The mark is read last: a copy has
-/// it before its first file. Blocks.
-fn bytes_of_others(server: &Server) -> Result<Option<u64>, Problem> {
+/// it before its first file. Where a server `runs` the size decides nothing, and is 0. Blocks.
+fn bytes_of_others(server: &Server, runs: bool) -> Result<Option<u64>, Problem> {
     let files = server.files();
     let is_cluster = files.is_there(&server.data_dir.join("global/pg_control"))?;
-    Ok((is_cluster && server.unfinished()?.is_none()).then(|| bytes_in(files, &server.data_dir)))
+    let bytes = || if runs { Ok(0) } else { exact_bytes_in(files, &server.data_dir) };
+    let is_others = is_cluster && server.unfinished()?.is_none();
+    is_others.then(bytes).transpose().map_err(|problem| {
+        problem!(
+            "the data that were put into the data directory are not used yet: {problem}; \
+             complete them, and give all of them to PostgreSQL's account"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -91,6 +99,22 @@ mod tests {
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         look(&node.context, first).await;
         assert!(is_back(&node), "a server that runs may write without end");
+    }
+
+    /// What could not be read counted as 0 bytes, and so as a copy that has ended. Promise P4.
+    #[actix::test]
+    async fn data_of_which_a_part_cannot_be_seen_do_not_count() {
+        let (node, server) = waiting();
+        let wal = node.dir.path().join("wal");
+        fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it has one");
+        std::os::unix::fs::symlink(&wal, server.data_dir.join("pg_wal")).expect("symlink");
+        let two_looks = async || look(&node.context, look(&node.context, None).await).await;
+        two_looks().await;
+        assert!(!is_back(&node));
+        assert!(node.context.seen.borrow().warned.contains("pg_wal: No such file"));
+        fs::create_dir(&wal).expect("mkdir");
+        two_looks().await;
+        assert!(is_back(&node));
     }
 
     /// A copy that stands still for a while would be called off, and begun anew.

@@ -274,10 +274,7 @@ impl<'a> Files<'a> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             all => all.map_err(named)?,
         };
-        let counts = |path: &PathBuf| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            !name.starts_with('.') && name != "lost+found"
-        };
+        let counts = |path: &PathBuf| !is_not_data(path);
         let mut found: Vec<PathBuf> =
             all.into_iter().map(|entry| entry.path()).filter(counts).collect();
         found.sort();
@@ -292,6 +289,12 @@ impl<'a> Files<'a> {
         }
         Ok(self.entries(data_dir)?.is_empty())
     }
+}
+
+/// True for dot-names and `lost+found`, which a directory that counts as empty may have.
+pub fn is_not_data(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with('.') || name == "lost+found"
 }
 
 pub(super) fn is_absent(error: &io::Error) -> bool {

@@ -268,6 +268,9 @@ async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
     assert_eq!(told(), ([true, true], [true, false]));
     node.context.seen.borrow_mut().server.data_is_gone = true;
     assert_eq!(told(), ([true, true], [true, true]));
+    assert!(!situation(&node.context).local.data_is_back);
+    node.context.seen.borrow_mut().server.data_is_back = true;
+    assert!(situation(&node.context).local.data_is_back);
     node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
     assert_eq!(situation(&node.context).local.timeline, 3, "by its own last poll");
 }
