@@ -13,6 +13,8 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Mutex, PoisonError};
 
 use libc::c_int;
@@ -31,6 +33,8 @@ pub struct ExitSignal {
     /// Reader and writer; `None`: there is no pipe, and nothing is signalled.
     ends: Option<[OwnedFd; 2]>,
     is_on: Mutex<bool>,
+    /// The kernel has refused a setting, as a filter of system calls may.
+    is_refused: AtomicBool,
 }
 
 impl ExitSignal {
@@ -53,7 +57,8 @@ impl ExitSignal {
         }
         let reader = open_end(link, false)?;
         let writer = fcntl_dupfd_cloexec(open_end(link, true)?, reader.as_raw_fd() + 1)?;
-        let opened = ExitSignal { ends: Some([reader, writer]), is_on: Mutex::new(false) };
+        let (is_on, is_refused) = Default::default();
+        let opened = ExitSignal { ends: Some([reader, writer]), is_on, is_refused };
         opened.set(F_SETSIG, libc::SIGQUIT);
         Ok(opened)
     }
@@ -91,11 +96,19 @@ impl ExitSignal {
         changes
     }
 
-    /// It fails for a process that has ended, which needs no signal.
+    /// False where this process may end as the last without a signal. No allocation.
+    pub fn works(&self) -> bool {
+        self.ends.is_some() && !self.is_refused.load(SeqCst)
+    }
+
+    /// A process that has ended needs no signal.
     fn set(&self, command: c_int, value: c_int) {
         for end in self.ends.iter().flatten() {
             // SAFETY: a plain system call on a descriptor of ours; these commands take a number.
-            unsafe { libc::fcntl(end.as_raw_fd(), command, value) };
+            let fails = unsafe { libc::fcntl(end.as_raw_fd(), command, value) } == -1;
+            if fails && io::Error::last_os_error().raw_os_error() != Some(libc::ESRCH) {
+                self.is_refused.store(true, SeqCst);
+            }
         }
     }
 }
@@ -132,6 +145,15 @@ mod tests {
     fn a_kernel_that_signals_too_often_is_not_used() {
         let releases = ["4.18.0-553.el8", "5.4.0", "", "5.6-rc3", "5.14.0", "6.1.0-28-amd64"];
         assert_eq!(releases.map(signals_at_last_close), [false, false, false, true, true, true]);
+    }
+
+    #[test]
+    fn a_setting_that_is_refused_is_remembered() {
+        let signal = ExitSignal::new().expect("a pipe");
+        signal.address(i32::MAX.cast_unsigned());
+        assert!(signal.works(), "no process has that number");
+        signal.set(F_SETSIG, -1);
+        assert!(!signal.works());
     }
 
     /// A guard of an earlier version has a directory or a process under that number, or nothing.

@@ -67,6 +67,10 @@ pub struct Page {
     pub nonce: AtomicU64,
     path_bytes: AtomicU32,
     path: [AtomicU8; PATH_BYTES_MAX],
+    /// Written by the guard: 1 while the kernel continues it after SIGSTOP, else 0.
+    pub has_resume_timer: AtomicU32,
+    /// Written by the guard: 1 while the kernel signals PostgreSQL when it ends after its daemon, else 0.
+    pub has_exit_signal: AtomicU32,
 }
 
 const _: () = assert!(size_of::<Page>() <= SIZE);

@@ -32,6 +32,7 @@ use self::memory::Memory;
 use super::clock;
 use super::postgres::processes::start_ticks;
 use crate::pure::cluster::Millis;
+use crate::pure::doctor::GuardFacts;
 use crate::pure::guard::Grant;
 use crate::pure::problem::{Problem, problem};
 use crate::pure::view::GuardView;
@@ -268,6 +269,15 @@ impl Guard {
             deadline: armed.map(|(_, deadline)| deadline),
             fenced_count,
             fence_last_ms: (fenced_count > 0).then(|| self.page.fence_last_ms.load(SeqCst)),
+        }
+    }
+
+    /// What the kernel does not do for this guard, for `doctor`.
+    pub fn facts(&self) -> GuardFacts {
+        let has_exit_signal = self.page.has_exit_signal.load(SeqCst) != 0;
+        GuardFacts {
+            lacks_resume_timer: self.page.has_resume_timer.load(SeqCst) == 0,
+            lacks_exit_signal: !(has_exit_signal && self.exit_signal.works()),
         }
     }
 

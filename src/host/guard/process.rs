@@ -134,6 +134,7 @@ impl Guard {
         Watched::new(number(getpid())).is_gone();
         let timer = ResumeTimer::new();
         timer.expect_within(Duration::ZERO);
+        self.page.has_resume_timer.store(timer.works().into(), SeqCst);
         self.page.guard_pid.store(number(getpid()), SeqCst);
         loop {
             let bell = self.page.bell();
@@ -142,6 +143,7 @@ impl Guard {
             self.follow_daemon();
             self.follow_server();
             self.exit_signal.follow(&self.page);
+            self.page.has_exit_signal.store(self.exit_signal.works().into(), SeqCst);
             self.page.hear(bell);
             let fencing = self.fence.as_ref().is_some_and(|fence| !fence.finished);
             if !grant.is_armed() && !fencing && self.may_end() {

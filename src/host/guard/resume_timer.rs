@@ -25,6 +25,11 @@ impl ResumeTimer {
         }
     }
 
+    /// False where the kernel gave none.
+    pub fn works(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Has the signal sent unless this is called again soon after `pause`. No allocation.
     pub fn expect_within(&self, pause: Duration) {
         let Some(timer) = self.0 else { return };

@@ -40,11 +40,13 @@ pub async fn look(context: &NodeContext) -> HostFacts {
     // The one that the node makes for itself is renewed by itself.
     let rest_end = context.rest.certificate_ends_at().filter(|_| config.restapi.tls.is_some());
     let raft_end = context.view().raft.certificate_ends_at;
-    let guard = context.guarding.process.borrow().as_ref().map(|guard| guard.pid());
+    let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
+    let (guard_pid, guard) = guard.unzip();
     let room = context.seen.borrow().room.clone();
     let seen = blocking(move || HostFacts {
         disks: disks::look(&config, server.as_ref(), &room),
-        memory: host_memory::look(guard),
+        memory: host_memory::look(guard_pid),
+        guard: guard.unwrap_or_default(),
         waiting_certificates: waiting_certificates(&config, rest_end, raft_end),
         huge_pages_always: has_huge_pages_always(),
         exposed: exposures(&config.path, Some(&*config)),
@@ -200,6 +202,15 @@ mod tests {
         assert_eq!(seen.service, None, "a test is no service");
         let kernel = fs::read("/sys/kernel/mm/transparent_hugepage/enabled").unwrap_or_default();
         assert_eq!(seen.huge_pages_always, kernel.starts_with(b"[always]"));
+    }
+
+    #[actix::test]
+    async fn the_guard_is_asked_what_it_lacks() {
+        let node = MadeUp::new("");
+        assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is none");
+        let guard = crate::host::guard::Guard::unread(1, 1);
+        *node.context.guarding.process.borrow_mut() = Some(guard.into());
+        assert!(look(&node.context).await.guard.lacks_resume_timer);
     }
 
     /// An address that moves between hosts is there after a failover, and PostgreSQL does not listen on it.

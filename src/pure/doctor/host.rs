@@ -1,4 +1,5 @@
 //! Findings about the host of a member: its disks, its certificate, its archive, and how its daemon is run.
+use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
 
@@ -18,6 +19,8 @@ pub struct HostFacts {
     pub disks: Vec<Disk>,
     /// Its memory.
     pub memory: Memory,
+    /// Its guard.
+    pub guard: GuardFacts,
     /// Seconds until the certificate ends that the REST interface shows, negative afterwards; `None`: it shows none, or
     /// one that the node has made for itself.
     pub certificate_left_s: Option<i64>,

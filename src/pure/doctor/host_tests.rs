@@ -150,6 +150,15 @@ fn what_else_acts_on_postgresql_is_told() {
     assert_eq!(id(as_root(None)), None, "`surus demo` may be, too");
 }
 
+#[test]
+fn what_the_kernel_does_not_do_for_the_guard_is_told() {
+    let id = |guard| told(HostFacts { guard, ..HostFacts::default() }).map(|told| (told.0, told.1));
+    let timer = id(GuardFacts { lacks_resume_timer: true, lacks_exit_signal: false });
+    assert_eq!(timer, Some((Severity::Warning, "guard_without_timer".into())));
+    let signal = id(GuardFacts { lacks_resume_timer: false, lacks_exit_signal: true });
+    assert_eq!(signal, Some((Severity::Info, "guard_without_exit_signal".into())));
+}
+
 /// It was said of every cluster that `surus demo` makes.
 /// Spec: CON-18.
 #[test]

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 mod cluster;
+mod guard;
 mod host;
 #[cfg(test)]
 mod host_tests;
@@ -17,6 +18,7 @@ mod surroundings;
 mod tests;
 mod trend;
 
+pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service};
 pub use self::memory::Memory;
 pub use self::trend::Trend;
@@ -76,6 +78,7 @@ pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) ->
     let mut of_host = host::findings(seen);
     of_host.extend(seen.into_iter().flat_map(|host| surroundings::findings(snapshot, host)));
     of_host.extend(seen.map(|host| memory::findings(&host.memory)).unwrap_or_default());
+    of_host.extend(seen.map(|host| guard::findings(host.guard)).unwrap_or_default());
     if trusted {
         found.extend(own::secrets(snapshot.config));
         of_host.extend(host::exposed(seen));

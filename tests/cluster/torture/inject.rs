@@ -16,6 +16,7 @@ use super::network::Network;
 use super::run::USUAL_S;
 use super::wall_clock::{WallClocks, wrong_s};
 use super::{http, process};
+use crate::moved;
 
 /// Where a moved data directory lies meanwhile, in its node's directory.
 const ASIDE: &str = "moved-aside";
@@ -201,7 +202,9 @@ impl<'a> Torturer<'a> {
                 }
             }
             Fault::KillGuard => {
-                self.guard(k).into_iter().for_each(|pid| process::signal(pid, Signal::KILL));
+                moved::guard(self.cluster, k)
+                    .into_iter()
+                    .for_each(|pid| process::signal(pid, Signal::KILL));
             }
             Fault::KillAll => {
                 for k in self.cluster.numbers() {
@@ -234,17 +237,11 @@ impl<'a> Torturer<'a> {
         self.later(ms, Undo::Start(k));
     }
 
-    fn guard(&self, k: usize) -> Option<i32> {
-        let all = process::of(&self.cluster.nodes[k].dir);
-        let is_guard = |pid: &i32| process::title(*pid).starts_with("surus guard");
-        all.into_iter().find(is_guard)
-    }
-
     fn freeze(&mut self, fault: Fault, k: usize, ms: u64) {
         let node = &self.cluster.nodes[k];
         let all = process::of(&node.dir);
         let daemon = node.child.as_ref().map(|child| child.id() as i32);
-        let guard = self.guard(k);
+        let guard = moved::guard(self.cluster, k);
         let wanted = |pid: &i32| match fault {
             Fault::FreezeDaemon => Some(*pid) == daemon,
             Fault::FreezeGuard => Some(*pid) == guard,

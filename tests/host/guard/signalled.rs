@@ -1,5 +1,6 @@
 //! Signals that reach both the daemon and the guard, as those of `pkill surus` do. Promise P1.
 use surus::pure::cluster::NEVER;
+use surus::pure::doctor::GuardFacts;
 
 use super::*;
 
@@ -97,6 +98,49 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     kill(first.pid()).await;
     drop(first);
     assert_runs(&postgres, "the daemon lives").await;
+}
+
+/// The replaced guard ends after its replacement has begun, and was not the last.
+#[tokio::test]
+async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
+    if !is_installed() {
+        return;
+    }
+    let home = Home::new();
+    let postgres = Postgres::start(&home).await;
+    let first = guard(home.path());
+    first.watch(postgres.server.id().cast_signed()).expect("it is told");
+    first.arm(1, NEVER - 1).expect("it is armed");
+    let (pid, hung) = (first.pid(), Traced::stop(first.pid().cast_signed()));
+    drop(first);
+    let second = guard(home.path());
+    drop(hung);
+    assert!(second.pid() != pid && second.armed().is_some());
+    assert_runs(&postgres, "the daemon and another guard live").await;
+    assert_eq!(second.facts(), GuardFacts::default());
+    second.end();
+}
+
+/// It ran without them, and nothing said so.
+#[tokio::test]
+async fn a_guard_tells_what_the_kernel_does_not_give_it() {
+    let cases = [
+        ("", [false, false]),
+        ("prlimit --sigpending=0", [true, false]),
+        ("setarch --uname-2.6", [false, true]),
+    ];
+    for (wrapper, expected) in cases {
+        let home = Home::new();
+        let script = home.path().join("wrapped");
+        let text = format!("#!/bin/sh\nexec {wrapper} '{}' \"$@\"\n", env!("CARGO_BIN_EXE_surus"));
+        fs::write(&script, text).expect("it writes");
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("chmod");
+        let guard = Guard::ensure(&home.path().join("data"), home.path(), Some(&script));
+        let guard = guard.expect("a guard stands");
+        let facts = guard.facts();
+        guard.end();
+        assert_eq!([facts.lacks_resume_timer, facts.lacks_exit_signal], expected, "{wrapper}");
+    }
 }
 
 #[tokio::test]
