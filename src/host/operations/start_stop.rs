@@ -1,6 +1,6 @@
 //! Start and stop of PostgreSQL.
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::host::node::{
     NodeContext, adoption, before_stop, callbacks, config_files, first_restore, logical_slots,
@@ -14,6 +14,7 @@ use crate::host::postgres::stop::StoppedBy;
 use crate::pure::cluster::facts::Phase;
 use crate::pure::flow::node::State;
 use crate::pure::operation::{Report, StartAs, StopMode};
+use crate::pure::postgres::checkpoints::{REPEAT_MS_MAX, is_worth_another};
 use crate::pure::postgres::control::Control;
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::state::{PgState, Role};
@@ -263,15 +264,32 @@ fn role_until_now(context: &NodeContext) -> Role {
     }
 }
 
-/// Writes a checkpoint, and reports where it is.
+/// Writes a checkpoint, and more while that makes the stop shorter; reports where the last one is.
 ///
 /// # Errors
 /// PostgreSQL does not run, or its control file cannot be read.
 pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     let server = context.server()?;
+    let begun = Instant::now();
     server.checkpoint().await?;
+    let until = begun + Duration::from_millis(REPEAT_MS_MAX);
+    let more = repeat_checkpoint(&server, begun.elapsed());
+    if let Ok(Err(problem)) = tokio::time::timeout_at(until.into(), more).await {
+        tracing::info!(%problem, "a further checkpoint failed: the stop may take longer");
+    }
     let control = server.control().await?;
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
+}
+
+async fn repeat_checkpoint(server: &Server, first: Duration) -> Result<(), Problem> {
+    let mut took_ms = vec![first.as_millis() as u64];
+    while is_worth_another(&took_ms) {
+        tracing::info!(?took_ms, "writes another checkpoint, so that the stop is short");
+        let begun = Instant::now();
+        server.checkpoint().await?;
+        took_ms.push(begun.elapsed().as_millis() as u64);
+    }
+    Ok(())
 }
 
 /// Time for a fast stop, before the server is stopped at once.

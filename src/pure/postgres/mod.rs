@@ -1,5 +1,6 @@
 //! Facts about PostgreSQL as values and text; nothing here runs anything.
 pub mod backup_label;
+pub mod checkpoints;
 pub mod conninfo;
 pub mod control;
 pub mod hba;

@@ -372,6 +372,24 @@ async fn a_checkpoint_is_written_before_it_is_told() {
     assert!(told.is_ok() && asked.try_iter().any(|is_written| is_written), "{told:?}");
 }
 
+/// What clients have changed meanwhile would be written while they wait.
+#[actix::test]
+async fn a_long_checkpoint_is_followed_by_another() {
+    let node = MadeUp::new("");
+    node.install_programs();
+    let (asks, asked) = std::sync::mpsc::channel();
+    let login = answering(move |question| {
+        if question.contains("CHECKPOINT") {
+            std::thread::sleep(Duration::from_millis(250));
+            asks.send(()).ok();
+        }
+        vec![String::new()]
+    });
+    node.runs_at(login.await);
+    checkpoint(&node.context).await.expect("they are written");
+    assert!(asked.try_iter().count() > 1);
+}
+
 /// It would be waited for as a server that begins, and the start fail with its end.
 #[actix::test]
 async fn a_child_that_outlives_its_postmaster_is_no_server() {
