@@ -22,6 +22,7 @@ mod sql;
 #[path = "../../tests/cluster/writers.rs"]
 mod writers;
 
+mod alone;
 mod cost;
 mod load;
 mod quorum;
@@ -48,6 +49,9 @@ struct Arguments {
     /// Permanent physical slots
     #[arg(long, default_value_t = 0)]
     slots: usize,
+    /// PostgreSQL's `fsync`; `off` leaves its part of the disk's time out
+    #[arg(long, default_value = "on")]
+    fsync: String,
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Length of full_load
@@ -57,7 +61,7 @@ struct Arguments {
     #[arg(long)]
     program: Option<PathBuf>,
     /// bring_up, switchover, switchover_loaded, postmaster_kill, daemon_kill, node_death, node_death_loaded,
-    /// daemon_freeze, idle, full_load, replica_build, quorum; all of them unless some are named
+    /// daemon_freeze, idle, full_load, replica_build, quorum, postgresql_alone; all of them unless some are named
     scenarios: Vec<String>,
     #[arg(long, hide = true)]
     bench: bool,
@@ -72,9 +76,9 @@ fn main() {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|wanted| wanted == name)
     };
     let ttl = arguments.ttl.map_or("default ttl".into(), |ttl| format!("ttl {ttl} s"));
-    let (mode, slots) = (&arguments.mode, arguments.slots);
+    let (mode, slots, fsync) = (&arguments.mode, arguments.slots, &arguments.fsync);
     println!(
-        "{ttl}, synchronous_mode {mode}, {slots} permanent slots; PostgreSQL in {:?}",
+        "{ttl}, synchronous_mode {mode}, {slots} permanent slots, fsync {fsync}; PostgreSQL in {:?}",
         bin_dir()
     );
     let runs = if wanted("bring_up") { arguments.runs } else { 1 };
@@ -104,13 +108,19 @@ fn main() {
             cluster.wait_settled(120);
         }
     }
+    drop(cluster);
+    let runs = if wanted("postgresql_alone") { arguments.runs } else { 0 };
+    for cluster in (0..runs).filter_map(|_| bring_up(&arguments)) {
+        println!("postgresql_alone: {}", alone::switchover(cluster));
+    }
 }
 
 /// The dynamic configuration as the arguments want it. Null leaves a key to Surus.
 fn configuration(arguments: &Arguments) -> Value {
     let slots: Map<String, Value> =
         (0..arguments.slots).map(|k| (format!("tool{k}"), json!({"type": "physical"}))).collect();
-    let parameters = json!({"max_replication_slots": 10 + arguments.slots});
+    let parameters =
+        json!({"max_replication_slots": 10 + arguments.slots, "fsync": arguments.fsync});
     let mut dcs = json!({"synchronous_mode": arguments.mode, "slots": slots,
         "postgresql": {"parameters": parameters}});
     if arguments.ttl.is_none() {

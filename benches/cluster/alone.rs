@@ -1,0 +1,37 @@
+//! The part of a switchover that is PostgreSQL's own: its shutdown and its promotion, with nothing between the two.
+use std::fs;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use super::cluster::Cluster;
+use super::{process, told, under_writes};
+
+const STEP: Duration = Duration::from_millis(1);
+const STOP_MAX: Duration = Duration::from_secs(60);
+
+/// Changes the primary by signals, while the cluster is paused and its daemons stand still. The cluster is of no use
+/// afterwards.
+pub fn switchover(mut cluster: Cluster) -> String {
+    let (code, said) = cluster.ctl(0, &["pause", "--wait"]);
+    assert_eq!(code, 0, "{said}");
+    let (seen, _) = under_writes(&mut cluster, |cluster, leader| {
+        let (old, new) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
+        let [primary, standby] = [old, new].map(|node| node.postmaster().expect("it runs"));
+        old.column("CHECKPOINT").expect("it answers");
+        cluster.nodes.iter().for_each(|node| node.signal(Signal::STOP));
+        process::signal(primary, Signal::INT);
+        await_end(primary);
+        fs::write(new.data().join("promote"), "").expect("it can be written");
+        process::signal(standby, Signal::USR1);
+    });
+    told(&seen)
+}
+
+fn await_end(pid: i32) {
+    let began = Instant::now();
+    while fs::read_link(format!("/proc/{pid}/cwd")).is_ok() {
+        assert!(began.elapsed() < STOP_MAX, "PostgreSQL does not stop");
+        std::thread::sleep(STEP);
+    }
+}
