@@ -1,4 +1,8 @@
 //! Signals that reach both the daemon and the guard, as those of `pkill surus` do. Promise P1.
+use std::os::fd::OwnedFd;
+
+use rustix::io::Errno;
+use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use surus::pure::cluster::NEVER;
 use surus::pure::doctor::GuardFacts;
 
@@ -100,7 +104,14 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     assert_runs(&postgres, "the daemon lives").await;
 }
 
-/// The replaced guard ends after its replacement has begun, and was not the last.
+/// Copies of the descriptors of a process: they stay open as if its end were held up in the kernel.
+fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
+    let held = guard.hold().expect("a descriptor");
+    let all = (0..32).map(|number| pidfd_getfd(&held, number, PidfdGetfdFlags::empty()));
+    all.filter(|copy| !matches!(copy, Err(Errno::BADF))).map(|it| it.expect("a copy")).collect()
+}
+
+/// The replaced guard ends after the daemon has let go of it, and is not the last.
 #[tokio::test]
 async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     if !is_installed() {
@@ -112,9 +123,10 @@ async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     first.watch(postgres.server.id().cast_signed()).expect("it is told");
     first.arm(1, NEVER - 1).expect("it is armed");
     let (pid, hung) = (first.pid(), Traced::stop(first.pid().cast_signed()));
+    let open = descriptors_of(&first);
     drop(first);
     let second = guard(home.path());
-    drop(hung);
+    drop((hung, open));
     assert!(second.pid() != pid && second.armed().is_some());
     assert_runs(&postgres, "the daemon and another guard live").await;
     assert_eq!(second.facts(), GuardFacts::default());
