@@ -27,7 +27,7 @@ pub async fn watch_for_data(context: Rc<NodeContext>) {
 async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     let runs = context.seen.borrow().server.postmaster_alive;
     let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
-        Some(server) => blocking(move || bytes_of_others(&server, runs)).await.flatten(),
+        Some(server) => blocking(move || bytes_of_others(&server, runs)).await.and_then(|it| it),
         None => Ok(None),
     };
     let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();

@@ -103,7 +103,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("chmod");
         let (files, data) = (Files::of(account.as_ref()), dir.path());
-        let close = |name: &str| fs::DirBuilder::new().mode(0).create(data.join(name));
+        let close = |name: &str| fs::DirBuilder::new().mode(0o0).create(data.join(name));
         fs::write(data.join("PG_VERSION"), "15").expect("write");
         close("lost+found").and_then(|()| close(".snapshot")).expect("mkdir");
         assert_eq!(exact_bytes_in(files, data), Ok(2));
