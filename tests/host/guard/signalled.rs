@@ -88,6 +88,14 @@ async fn in_a_pause_postgresql_outlives_both() {
     }
 }
 
+/// A guard that holds this server, with a deadline that no test reaches.
+fn armed_guard(postgres: &Postgres<'_>) -> Guard {
+    let guard = guard(postgres.home.path());
+    guard.watch(postgres.server.id().cast_signed()).expect("it is told");
+    guard.arm(1, NEVER - 1).expect("it is armed");
+    guard
+}
+
 /// Each replacement of a guard would be a failover.
 #[tokio::test]
 async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
@@ -96,9 +104,7 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     }
     let home = Home::new();
     let postgres = Postgres::start(&home).await;
-    let first = guard(home.path());
-    first.watch(postgres.server.id().cast_signed()).expect("it is told");
-    first.arm(1, NEVER - 1).expect("it is armed");
+    let first = armed_guard(&postgres);
     kill(first.pid()).await;
     drop(first);
     assert_runs(&postgres, "the daemon lives").await;
@@ -119,9 +125,7 @@ async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     }
     let home = Home::new();
     let postgres = Postgres::start(&home).await;
-    let first = guard(home.path());
-    first.watch(postgres.server.id().cast_signed()).expect("it is told");
-    first.arm(1, NEVER - 1).expect("it is armed");
+    let first = armed_guard(&postgres);
     let (pid, hung) = (first.pid(), Traced::stop(first.pid().cast_signed()));
     let open = descriptors_of(&first);
     drop(first);

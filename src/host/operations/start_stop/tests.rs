@@ -357,37 +357,33 @@ async fn nothing_starts_again_whose_guard_ended_during_the_stop() {
     assert!(refused.says("it is not started"), "{refused}");
 }
 
-/// The leader would write for minutes while it stops, and no other member could.
-#[actix::test]
-async fn a_checkpoint_is_written_before_it_is_told() {
-    let node = MadeUp::new("");
-    node.install_programs();
-    let (asks, asked) = std::sync::mpsc::channel();
-    let login = answering(move |question| {
-        asks.send(question.contains("CHECKPOINT")).ok();
-        vec![String::new()]
-    });
-    node.runs_at(login.await);
-    let told = checkpoint(&node.context).await;
-    assert!(told.is_ok() && asked.try_iter().any(|is_written| is_written), "{told:?}");
-}
-
-/// What clients have changed meanwhile would be written while they wait.
-#[actix::test]
-async fn a_long_checkpoint_is_followed_by_another() {
+/// Number of checkpoints that are asked of a server which takes so many ms for each.
+async fn checkpoints_of(ms: u64) -> usize {
     let node = MadeUp::new("");
     node.install_programs();
     let (asks, asked) = std::sync::mpsc::channel();
     let login = answering(move |question| {
         if question.contains("CHECKPOINT") {
-            std::thread::sleep(Duration::from_millis(250));
+            std::thread::sleep(Duration::from_millis(ms));
             asks.send(()).ok();
         }
         vec![String::new()]
     });
     node.runs_at(login.await);
     checkpoint(&node.context).await.expect("they are written");
-    assert!(asked.try_iter().count() > 1);
+    asked.try_iter().count()
+}
+
+/// The leader would write for minutes while it stops, and no other member could.
+#[actix::test]
+async fn a_checkpoint_is_written_before_it_is_told() {
+    assert!(checkpoints_of(0).await > 0);
+}
+
+/// What clients have changed meanwhile would be written while they wait.
+#[actix::test]
+async fn a_long_checkpoint_is_followed_by_another() {
+    assert!(checkpoints_of(250).await > 1);
 }
 
 /// It would be waited for as a server that begins, and the start fail with its end.
