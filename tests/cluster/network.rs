@@ -30,19 +30,44 @@ impl Network {
 
     fn build(&self) -> Result<(), String> {
         let (tag, net) = (&self.tag, &self.net);
-        ip(&format!("link add {tag} type bridge"))?;
+        // Without a fixed address, the bridge would take the address of a port that may be removed.
+        ip(&format!("link add {tag} address 02:00:5e:00:55:01 type bridge"))?;
         ip(&format!("addr add {net}.254/24 dev {tag}"))?;
         ip(&format!("link set {tag} up"))?;
-        for k in 0..self.nodes {
-            let (space, link) = (self.space(k), format!("{tag}v{k}"));
-            ip(&format!("netns add {space}"))?;
-            ip(&format!("link add {link} type veth peer name eth0 netns {space}"))?;
-            ip(&format!("link set {link} master {tag} up"))?;
-            ip(&format!("-n {space} addr add {}/24 dev eth0", self.host(k)))?;
-            ip(&format!("-n {space} link set lo up"))?;
-            ip(&format!("-n {space} link set eth0 up"))?;
-        }
-        Ok(())
+        (0..self.nodes).try_for_each(|k| self.add_host(k))
+    }
+
+    /// Creates the namespace of host `k` and connects it to the bridge. The hardware address is
+    /// fixed, so that it survives a reboot of the host.
+    fn add_host(&self, k: usize) -> Result<(), String> {
+        let (tag, space, link) = (&self.tag, self.space(k), self.link(k));
+        let mac = format!("02:00:5e:00:54:{k:02x}");
+        ip(&format!("netns add {space}"))?;
+        ip(&format!("link add {link} type veth peer name eth0 address {mac} netns {space}"))?;
+        ip(&format!("link set {link} master {tag} up"))?;
+        ip(&format!("-n {space} addr add {}/24 dev eth0", self.host(k)))?;
+        ip(&format!("-n {space} link set lo up"))?;
+        ip(&format!("-n {space} link set eth0 up"))
+    }
+
+    /// Returns the name of the bridge port of host `k`.
+    fn link(&self, k: usize) -> String {
+        format!("{}v{k}", self.tag)
+    }
+
+    /// Simulates a power loss of host `k`. The link is removed before the processes are killed,
+    /// so no peer receives a FIN or RST.
+    pub fn power_off(&self, cluster: &mut Cluster, k: usize) {
+        ip(&format!("link del {}", self.link(k))).expect("the host is powered on");
+        cluster.nodes[k].kill();
+        ip(&format!("netns del {}", self.space(k))).expect("the host is powered on");
+    }
+
+    /// Boots host `k` after [`Network::power_off`] and starts its daemon. The new network stack
+    /// knows none of the earlier connections.
+    pub fn power_on(&self, cluster: &mut Cluster, k: usize) {
+        self.add_host(k).expect("the host is powered off");
+        cluster.start(k);
     }
 
     pub fn space(&self, k: usize) -> String {
