@@ -1,4 +1,4 @@
-//! The body of a change: bounded in size, JSON, an object; anything else changes nothing.
+//! The body of a change: bounded in size and nesting, JSON, an object; anything else changes nothing.
 use std::time::Duration;
 
 use actix_web::http::header::{CONTENT_LENGTH, IF_MATCH, TRANSFER_ENCODING};
@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::audit::Asked;
 use super::reply::Reply;
+use crate::pure::cluster::nesting::{self, NESTING_MAX};
 
 /// Longest body in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
@@ -91,6 +92,10 @@ impl Body<'_> {
         if bytes.is_empty() {
             return Ok(Map::new()); // proxies send a missing one in pieces, of which there are none
         }
+        let depth = nesting::depth(&bytes);
+        if depth > NESTING_MAX {
+            return Err(too_deep(depth));
+        }
         match serde_json::from_slice(&bytes) {
             Ok(Value::Object(object)) => {
                 request.extensions_mut().insert(Asked(object.clone()));
@@ -102,6 +107,14 @@ impl Body<'_> {
             }
         }
     }
+}
+
+fn too_deep(depth: usize) -> Reply {
+    let text = format!(
+        "Bad Request: the body has {depth} levels of nested objects and arrays, but the limit is \
+         {NESTING_MAX}; flatten or remove the nested value; nothing was changed"
+    );
+    Reply::error(400, &text)
 }
 
 fn too_large() -> Reply {

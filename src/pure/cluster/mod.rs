@@ -15,6 +15,7 @@ pub mod last_leader;
 mod leader_changes;
 pub mod loss;
 pub mod merge;
+pub(crate) mod nesting;
 pub mod node_key;
 pub mod pause;
 pub mod phases;

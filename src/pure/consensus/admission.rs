@@ -4,11 +4,12 @@ use jiff::Timestamp;
 use raft::eraftpb::ConfChangeType;
 
 use super::context::Context;
+use super::encoding::check_depth;
 use super::entry::Admission;
 use super::event::ConsensusEvent;
 use super::gossip::Gossip;
 use super::group::Group;
-use super::io::{Outbox, Proposal};
+use super::io::Outbox;
 use super::message::PeerMessage;
 use super::raft::Raft;
 use crate::pure::cluster::RaftId;
@@ -80,12 +81,16 @@ pub fn asked_to_join(
 /// The reason why this node is not let in under any name.
 fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> Option<Problem> {
     // First: the other reasons name it.
-    let bytes = serde_json::to_vec(member).map_or(0, |text| text.len());
+    let json = serde_json::to_vec(member).unwrap_or_default();
+    let bytes = json.len();
     if bytes > MEMBER_BYTES_MAX {
         return Some(problem!(
             "a node that asks to join describes itself in {bytes} bytes, and {MEMBER_BYTES_MAX} are the limit: \
              shorten its name, addresses and tags"
         ));
+    }
+    if let Err(why) = check_depth(&json) {
+        return Some(why);
     }
     if ctx.cluster.removed.contains(&id) {
         return Some(removed(id, &member.name));
@@ -111,8 +116,7 @@ fn seconds(wall: &str) -> u64 {
 /// A member has another address, where nobody dials it yet: it cannot propose that itself (CON-10). One that
 /// is connected is not moved by others. A proposal that is lost is asked for again.
 fn note_move(raft: &mut Raft, id: RaftId, member: Member) {
-    let command = Command::SetMember { id, member };
-    raft.propose(&Proposal { origin: id, ticket: 0, command }).ok();
+    raft.put_for(id, Command::SetMember { id, member });
 }
 
 /// A member of this name, or of one that PostgreSQL cannot tell from it, counts. A node that comes
@@ -160,7 +164,9 @@ mod tests {
     use super::*;
     use crate::pure::cluster::state::{ClusterState, MEMBERS_MAX};
     use crate::pure::consensus::context::Example;
+    use crate::pure::consensus::encoding::tests::nested;
     use crate::pure::consensus::entry::change_of;
+    use crate::pure::consensus::io::Proposal;
 
     /// The entry that the arbiter has put into its log last.
     fn last_entry(raft: &mut Raft) -> Entry {
@@ -184,6 +190,17 @@ mod tests {
         let told = refused(MEMBERS_MAX, 900).expect("there is no room");
         assert!(told.says("n900 would be one member too many, as 128 are the limit"), "{told}");
         assert_eq!(refused(MEMBERS_MAX, 7), None, "it is a member");
+    }
+
+    #[test]
+    fn node_with_deeply_nested_tags_is_not_admitted() {
+        let example = Example::of(ClusterState::default());
+        let refusal = |levels| {
+            let member = Member { tags: (&nested(levels)).into(), ..Member::default() };
+            unfit(&example.at(1), 2, &member, None)
+        };
+        assert_eq!(refusal(64), None);
+        assert!(refusal(120).is_some_and(|why| why.says("nested deeper than 64 levels")));
     }
 
     /// Else the peer that passes its message on could give its place to another node.

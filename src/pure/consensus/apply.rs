@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChangeType, Entry};
 
+use super::encoding::{Decoded, decode, too_deep};
 use super::entry::{Admission, change_of, payload};
 use super::event::ConsensusEvent;
 use super::gossip::Gossip;
@@ -131,9 +132,15 @@ impl Agreed {
         self.lose_before(out, entry.term);
         // An arbiter's first entry is empty.
         let Some(bytes) = payload(entry) else { return Ok(Consequence::default()) };
-        let proposal: Proposal = serde_json::from_slice(bytes)
+        let decoded = decode(bytes)
             .map_err(|error| Unknown::new(format!("entry {} of the log", entry.index), error))?;
-        let Proposal { origin, ticket, command } = proposal;
+        let Proposal { origin, ticket, command } = match decoded {
+            Decoded::Whole(proposal) => proposal,
+            Decoded::TooDeep(Proposal { command, .. }) => {
+                self.note(out, entry.index, Box::new(command), &Outcome::Refused(too_deep()));
+                return Ok(Consequence::default());
+            }
+        };
         let creation_failed = matches!(command, Command::InitialiseFailed { .. });
         let creates = matches!(command, Command::Initialised { .. });
         let grants = origin == own && matches!(command, Command::Grant { .. });

@@ -3,6 +3,7 @@ use raft::eraftpb::Message;
 
 use super::admission::asked_to_join;
 use super::context::Context;
+use super::encoding::encode;
 use super::entry::Admission;
 use super::event::ConsensusEvent;
 use super::halt::Unknown;
@@ -113,8 +114,14 @@ impl Consensus {
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        let proposal = Proposal { origin: self.own.id, ticket, command };
-        match self.raft.propose(&proposal) {
+        let entry = match encode(&Proposal { origin: self.own.id, ticket, command }) {
+            Ok(entry) => entry,
+            Err(why) => {
+                let outcome = Ok(Outcome::Refused(why));
+                return self.out.push(Output::Receipt { ticket, outcome });
+            }
+        };
+        match self.raft.propose(entry) {
             Ok(term) => self.agreed.await_outcome(ticket, term),
             Err(why) => self.out.push(Output::Receipt { ticket, outcome: Err(why.into()) }),
         }

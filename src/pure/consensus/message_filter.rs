@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Raft, StateRole};
 
+use super::encoding;
 use super::entry::{ENTRY_BYTES_MAX, payload};
-use super::io::Proposal;
 use super::log::MemoryLog;
 use crate::pure::cluster::command::Command;
 use crate::pure::cluster::state::ClusterState;
@@ -66,6 +66,7 @@ fn misfit(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
         MessageType::MsgPropose => is_empty(message)
             .or_else(|| has_a_term(message))
             .or_else(|| is_too_large(message))
+            .or_else(|| is_too_deep(message))
             .or_else(|| not_its_own(message)),
         MessageType::MsgReadIndex => is_empty(message).or_else(|| has_a_term(message)),
         MessageType::MsgTransferLeader => asks_who_cannot(raft, message),
@@ -91,13 +92,18 @@ fn is_too_large(message: &Message) -> Option<String> {
     (bytes > ENTRY_BYTES_MAX).then(|| format!("proposes an entry of {bytes} bytes"))
 }
 
+/// A member that runs version 0.2.0 forwards proposals of any depth.
+fn is_too_deep(message: &Message) -> Option<String> {
+    let why = message.entries.iter().find_map(|entry| encoding::check_depth(&entry.data).err())?;
+    Some(format!("proposes an entry in which {why}"))
+}
+
 /// A member proposes in its own name, never a membership, and never what the arbiter alone decides.
 fn not_its_own(message: &Message) -> Option<String> {
     let from = message.from;
     let wrong = |entry: &Entry| {
         let plain = entry.get_entry_type() == EntryType::EntryNormal;
-        let proposal =
-            payload(entry).and_then(|data| serde_json::from_slice::<Proposal>(data).ok());
+        let proposal = payload(entry).and_then(|data| encoding::check(data).ok());
         let decides = |command: &Command| {
             use Command::{
                 DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter,

@@ -12,6 +12,7 @@ mod arbiter;
 pub mod context;
 mod drive;
 mod election;
+mod encoding;
 mod entry;
 pub mod event;
 pub mod founding;

@@ -12,9 +12,9 @@ use raft::eraftpb::{
 use raft::{GetEntriesContext, Storage};
 use serde_json::Value;
 
+use super::encoding::{Decoded, decode};
 use super::entry::{Admission, change_of, payload};
 use super::founding::FoundingRecord;
-use super::io::Proposal;
 use super::log::MemoryLog;
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::state::{ClusterState, Decision, Member};
@@ -207,8 +207,9 @@ impl Told {
         };
         if entry.get_entry_type() != EntryType::EntryNormal {
             self.change_membership(&change_of(entry).map_err(|error| unknown(&error))?);
-        } else if let Some(bytes) = payload(entry) {
-            let proposal: Proposal = serde_json::from_slice(bytes).map_err(|e| unknown(&e))?;
+        } else if let Some(bytes) = payload(entry)
+            && let Decoded::Whole(proposal) = decode(bytes).map_err(|e| unknown(&e))?
+        {
             self.cluster.apply_of(proposal.origin, entry.index, proposal.command);
         }
         self.cluster.applied = entry.index;
@@ -251,6 +252,8 @@ mod tests {
     use super::*;
     use crate::pure::cluster::node_key::NodeKey;
     use crate::pure::cluster::state::{Lease, Pause, Purpose, Sync};
+    use crate::pure::consensus::encoding::tests::commands;
+    use crate::pure::consensus::io::Proposal;
     use crate::pure::consensus::lease::Promise;
     use crate::pure::consensus::message::Genesis;
 
@@ -291,6 +294,17 @@ mod tests {
             told.change_membership(&change);
             assert_eq!(told.named(&told.learners), [(2, String::from("b"))], "{token:?}");
         }
+    }
+
+    #[test]
+    fn recovery_refuses_entry_too_deep_to_decode() {
+        let cluster = ClusterState { config: Some(json!({})), ..ClusterState::default() };
+        let mut told = Told { cluster, voters: BTreeSet::new(), learners: BTreeSet::new() };
+        let [command, ..] = commands(126);
+        let data = serde_json::to_vec(&Proposal { origin: 1, ticket: 1, command });
+        let entry = Entry { index: 5, data: data.expect("plain data").into(), ..Entry::default() };
+        assert_eq!(told.hear(&entry), Ok(()));
+        assert_eq!((told.cluster.applied, told.cluster.config), (5, Some(json!({}))));
     }
 
     /// Its lease may be another's by now, or another leader go on by its promise. Promise P1.

@@ -2,7 +2,7 @@
 use raft::eraftpb::{ConfChangeType, Message};
 
 use super::context::{Context, Role, TICKS_AT_ONCE};
-use super::entry::ENTRY_BYTES_MAX;
+use super::encoding::{Encoded, encode};
 use super::group::{Group, LogWrite, Round};
 use super::io::Proposal;
 use crate::pure::cluster::command::Command;
@@ -115,16 +115,12 @@ impl Raft {
     ///
     /// # Errors
     /// The reason why it cannot be at the moment.
-    pub fn propose(&mut self, proposal: &Proposal) -> Result<u64, &'static str> {
+    pub fn propose(&mut self, entry: Encoded) -> Result<u64, &'static str> {
         let Some(group) = self.group_mut() else {
             return Err("this node is not part of a cluster yet");
         };
-        let data = serde_json::to_vec(proposal).expect("a proposal is plain data");
-        if data.len() > ENTRY_BYTES_MAX {
-            return Err("it is too large for one entry of the log: split it");
-        }
         let term = group.term();
-        let accepted = group.propose(data);
+        let accepted = group.propose(entry.into_bytes());
         accepted.then_some(term).ok_or("no quorum: no arbiter is known at the moment")
     }
 
@@ -134,8 +130,14 @@ impl Raft {
         if ctx.cluster.check_known(&command).is_err() {
             return;
         }
-        let proposal = Proposal { origin: ctx.own.id, ticket: 0, command };
-        self.propose(&proposal).ok();
+        self.put_for(ctx.own.id, command);
+    }
+
+    /// Proposes in the name of the member `origin`, without waiting for a receipt.
+    pub fn put_for(&mut self, origin: RaftId, command: Command) {
+        if let Ok(entry) = encode(&Proposal { origin, ticket: 0, command }) {
+            self.propose(entry).ok();
+        }
     }
 
     /// Proposes one simple change of the members.
@@ -182,6 +184,7 @@ mod tests {
     use crate::pure::cluster::node_key::NodeKey;
     use crate::pure::cluster::state::{ClusterState, Member};
     use crate::pure::consensus::context::Example;
+    use crate::pure::consensus::entry::ENTRY_BYTES_MAX;
     use crate::pure::consensus::group::ELECTION_TICKS;
 
     #[test]
@@ -191,9 +194,9 @@ mod tests {
             Proposal { origin: 1, ticket: 1, command }
         };
         let rest = ENTRY_BYTES_MAX - serde_json::to_vec(&proposal(0)).expect("plain data").len();
-        let put = |bytes| Raft::example(3).propose(&proposal(bytes));
-        assert!(put(rest + 1).is_err_and(|why| why.contains("too large")));
-        assert!(put(rest).is_err_and(|why| why.contains("no arbiter")));
+        assert!(encode(&proposal(rest + 1)).is_err_and(|why| why.says("too large")));
+        let entry = encode(&proposal(rest)).expect("the entry fits");
+        assert!(Raft::example(3).propose(entry).is_err_and(|why| why.contains("no arbiter")));
     }
 
     /// With most inputs Raft has nothing to do.

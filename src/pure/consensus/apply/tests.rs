@@ -4,6 +4,8 @@ use super::*;
 use crate::pure::cluster::loss::{Found, Loss};
 use crate::pure::cluster::node_key::NodeKey;
 use crate::pure::cluster::state::{Decision, Initialize, Lease, Member, Purpose};
+use crate::pure::consensus::encoding::tests::{commands, nested};
+use crate::pure::consensus::saved::Saved;
 use crate::pure::postgres::history::Switch;
 use crate::pure::postgres::lsn::Lsn;
 
@@ -141,4 +143,41 @@ fn only_what_is_in_no_log_is_told_as_lost() {
     let snapshot = serde_json::to_vec(behind.cluster()).expect("plain data");
     behind.install(&mut Outbox::default(), &snapshot).expect("it is known");
     assert_eq!(told_by_the_next_arbiter(&mut behind), 0, "the snapshot may hold it");
+}
+
+fn configured() -> Agreed {
+    let mut agreed = agreed(done());
+    agreed.cluster.config = Some(serde_json::json!({"ttl": 30}));
+    agreed
+}
+
+/// Version 0.2.0 committed such entries, and then could not decode them.
+#[test]
+fn entry_too_deep_to_decode_is_refused_without_halting() {
+    for command in [125, 127, 300].into_iter().flat_map(commands) {
+        let mut agreed = configured();
+        let (_, outputs) = commit(&mut agreed, 10, (2, 0), command);
+        assert_eq!(agreed.cluster, configured().cluster);
+        assert!(matches!(outputs[..], [Output::Event(ConsensusEvent::Refused { index: 10, .. })]));
+    }
+}
+
+/// Version 0.2.0 applies 124 levels, so this is the deepest state that it can have stored.
+#[test]
+fn deepest_entry_of_0_2_0_is_applied_and_can_be_saved_and_removed() {
+    let mut agreed = configured();
+    let patch = serde_json::json!({"standby_cluster": {"host": "h", "a": nested(122)}});
+    commit(&mut agreed, 10, (2, 0), Command::PatchConfig { patch });
+    assert!(agreed.cluster.standby.is_some());
+
+    let saved = Saved::new(&agreed.cluster, Default::default(), String::new()).expect("a cluster");
+    assert_eq!(Saved::read(&saved.sealed().to_string()), Ok(saved));
+    let snapshot = serde_json::to_vec(&agreed.cluster).expect("plain data");
+    let mut restored = Agreed::default();
+    restored.install(&mut Outbox::default(), &snapshot).expect("the snapshot can be decoded");
+    assert_eq!(restored.cluster, agreed.cluster);
+
+    let patch = serde_json::json!({"standby_cluster": null});
+    commit(&mut restored, 11, (2, 0), Command::PatchConfig { patch });
+    assert_eq!(restored.cluster.config, configured().cluster.config);
 }

@@ -1,4 +1,6 @@
+use super::super::encoding::tests::commands;
 use super::super::group::Group;
+use super::super::io::Proposal;
 use super::super::message::Genesis;
 use super::*;
 use crate::pure::cluster::state::Member;
@@ -120,6 +122,18 @@ fn no_member_proposes_what_fits_into_no_message() {
     assert!(said(proposal.clone()).ends_with("it proposes an entry of 4194305 bytes"));
     proposal.mut_entries()[0].data = vec![b' '; ENTRY_BYTES_MAX].into();
     assert!(said(proposal).contains("not its own"), "it fits");
+}
+
+#[test]
+fn forwarded_proposal_beyond_nesting_limit_is_dropped() {
+    for command in commands(100) {
+        let mut forwarded = message(MessageType::MsgPropose);
+        forwarded.term = 0;
+        let data = serde_json::to_vec(&Proposal { origin: 2, ticket: 1, command });
+        let data = data.expect("plain data").into();
+        forwarded.mut_entries().push(Entry { data, ..Entry::default() });
+        assert!(said(forwarded).contains("nested deeper than 64 levels"));
+    }
 }
 
 /// Only a leader takes answers, of its own term, and hands its place over.
