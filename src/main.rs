@@ -3,7 +3,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
-use surus::host::{fence, guard, init, run, signals};
+use surus::host::{guard, init, panics, run, signals};
 use surus::tools::{barman, patroni, quorum_loss, rejoin, snapshot, wale};
 use surus::{ctl, demo};
 
@@ -86,20 +86,14 @@ enum Task {
     Demo(demo::DemoArgs),
 }
 
-/// Aborts the process when any thread panics: the other threads must not go on without it.
-fn end_with_any_panic() {
-    let tell = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        fence::end_soon();
-        tell(panic);
-        #[cfg(feature = "sim")]
-        surus::sim::cli::tell_run_of_a_panic();
-        std::process::abort();
-    }));
-}
+#[cfg(panic = "abort")]
+compile_error!("build with panic = \"unwind\": a panic on a connection must not end the daemon");
 
 fn main() {
-    end_with_any_panic();
+    panics::install_hook(|| {
+        #[cfg(feature = "sim")]
+        surus::sim::cli::tell_run_of_a_panic();
+    });
     signals::await_children();
     let called_as = std::env::args_os().next().unwrap_or_default();
     let mut rest = std::env::args_os().skip(1);

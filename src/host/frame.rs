@@ -72,6 +72,8 @@ pub fn check_raft_message(bytes: &[u8], from: u64, to: u64) -> Result<Message, P
 
 /// Parses a message of peer `from` beside Raft's own.
 pub fn check_peer_message(bytes: &[u8], from: u64) -> Result<PeerMessage, Problem> {
+    #[cfg(test)]
+    super::panics::tests::inject(bytes, "message");
     if bytes.len() > GOSSIP_BYTES_MAX {
         return Err(problem!("a message of {} bytes from {from} is too large", bytes.len()));
     }

@@ -9,6 +9,7 @@ use super::peer::handshake::{Greeting as Opened, judge};
 use super::peer::wire::{self, Wire};
 use super::postgres::bootstrap_marker::BootstrapMarker;
 use super::postgres::{check_settings, passfile, replica, upstream};
+pub use super::rest::fuzz::rest_listener;
 use super::rest::{access, read};
 use crate::pure::config::HostPort;
 use crate::pure::postgres::recovery;
@@ -25,6 +26,7 @@ pub static TARGETS: &[(&str, Target)] = &[
     ("host_texts", host_texts),
     ("join_token", join_token),
     ("peer_frame", peer_frame),
+    ("rest_listener", rest_listener),
     ("stored_log", stored_log),
 ];
 

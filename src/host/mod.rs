@@ -27,6 +27,7 @@ mod lost_state;
 pub mod member;
 pub mod node;
 pub mod operations;
+pub mod panics;
 pub mod peer;
 pub mod postgres;
 pub mod private;

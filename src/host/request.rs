@@ -85,10 +85,10 @@ pub struct Handle {
     pub requests: mpsc::Sender<Request>,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "sim"))]
 impl Handle {
     /// That of a node with this file, which publishes nothing and takes no requests.
-    pub fn made_up(file: &str) -> Handle {
+    pub(crate) fn made_up(file: &str) -> Handle {
         let config = crate::pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle {
             config: Arc::new(std::sync::RwLock::new(Arc::new(config.expect("it is sound")))),

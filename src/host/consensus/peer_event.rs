@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use super::Consensus;
 use crate::host::frame::{Frame, check_peer_message, check_raft_message};
+use crate::host::panics::catch;
 use crate::host::peer::{Hello, PeerEvent};
 use crate::pure::cluster::node_key::NodeKey;
 use crate::pure::consensus::io::Input;
@@ -62,11 +63,13 @@ impl Consensus {
     ) {
         match frame {
             Frame::Raft(_) if !confirmed => {}
-            Frame::Raft(bytes) => match check_raft_message(&bytes, from, self.core.id()) {
-                Ok(message) => self.tell(Input::Raft { from, message: Box::new(message) }),
-                Err(reason) => self.complain(from, &reason),
-            },
-            Frame::Peer(bytes) => match check_peer_message(&bytes, from) {
+            Frame::Raft(bytes) => {
+                match parse(|| check_raft_message(&bytes, from, self.core.id())) {
+                    Ok(message) => self.tell(Input::Raft { from, message: Box::new(message) }),
+                    Err(reason) => self.complain(from, &reason),
+                }
+            }
+            Frame::Peer(bytes) => match parse(|| check_peer_message(&bytes, from)) {
                 Ok(message) => {
                     if let Some(message) = counted(message, (from, token), confirmed) {
                         self.over_rest.note(from, &message);
@@ -84,6 +87,11 @@ impl Consensus {
             tracing::warn!(from, %reason, "a message was dropped");
         }
     }
+}
+
+/// Runs a parser of untrusted bytes. It changes no state, so a panic in it drops only the message.
+fn parse<T>(parser: impl FnOnce() -> Result<T, Problem>) -> Result<T, Problem> {
+    catch("a peer message", parser).unwrap_or_else(|| Err("its parser failed".into()))
 }
 
 /// The message as far as its sender has proved what it says; `None`: it does not count.

@@ -9,6 +9,7 @@ use crate::host::fence::HALTED;
 use crate::host::frame::check_raft_message;
 use crate::host::node::made_up::MadeUp;
 use crate::host::node::watchdog::open_watchdog;
+use crate::host::panics::tests::with_hook;
 use crate::host::peer::{Access, PeerEvent, Pki};
 use crate::host::store::LogStore;
 use crate::pure::cluster::facts::Facts;
@@ -304,4 +305,15 @@ fn a_leader_that_is_left_behind_finds_its_guard_before_it_ends() {
 #[test]
 fn a_node_whose_log_cannot_be_written_ends() {
     assert_eq!(ended("without its log"), Some(3));
+}
+
+#[test]
+fn panic_in_message_parser_drops_only_that_message() {
+    let (status, log) = with_hook(|| {
+        actix::System::new().block_on(async {
+            let frame = crate::host::frame::Frame::Peer(b"panic-in-message".to_vec());
+            node().await.frame((2, None), false, frame);
+        });
+    });
+    assert!(status.success() && log.contains("a peer message was dropped because"), "{log}");
 }

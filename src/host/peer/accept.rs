@@ -19,6 +19,7 @@ use super::handshake::{self, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::{PeerEvent, tune};
 use crate::host::complaints::Complaints;
+use crate::host::panics::contain;
 use crate::host::rest::limit::network_of;
 use crate::pure::problem::Problem;
 
@@ -84,7 +85,7 @@ pub async fn keep(listener: TcpListener, mut rule: watch::Receiver<Access>, arou
                 continue;
             }
             Some(ended) = tasks.join_next() => {
-                if let Ok(Some((from, failure))) = ended {
+                if let Ok(Some(Some((from, failure)))) = ended {
                     note(&mut complaints, from, failure, &around);
                 }
                 continue;
@@ -117,7 +118,7 @@ pub async fn keep(listener: TcpListener, mut rule: watch::Receiver<Access>, arou
         let limit = handshake_limit(&places);
         let state = Arc::new(State::default());
         let connection = serve(stream, (from, limit), demand, around.clone(), state.clone());
-        let task = tasks.spawn(connection);
+        let task = tasks.spawn(contain("an inbound peer connection", connection));
         places.push(Place { task, from, state, known });
     }
 }

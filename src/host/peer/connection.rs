@@ -140,6 +140,8 @@ impl Peer {
 
     /// It greets anew: its state has changed, or its key.
     fn greeted(&mut self, bytes: &[u8], around: &mut Surroundings) -> Result<(), Problem> {
+        #[cfg(test)]
+        crate::host::panics::tests::inject(bytes, "greeting");
         // It has to fit into the next handshake as well, and every greeting is judged, told and kept.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
             return Err(problem!("its greeting has {} bytes", bytes.len()));

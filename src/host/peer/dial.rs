@@ -17,6 +17,7 @@ use super::queue::Queue;
 use super::tls::{self, Opened};
 use super::{PeerEvent, tune};
 use crate::host::complaints::REPEAT_AFTER;
+use crate::host::panics::contain;
 use crate::pure::config::HostPort;
 use crate::pure::problem::problem;
 
@@ -26,6 +27,10 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that lived this long begins the back-off anew.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// Names the connection in the log line of a panic.
+const SUBJECT: &str = "an outbound peer connection";
+const PANICKED: &str = "the connection was closed after an internal error";
 
 /// Parameters of the task for one address.
 pub struct Dial {
@@ -49,7 +54,9 @@ pub async fn keep(dial: Dial, mut stop: oneshot::Receiver<()>) {
         let access = dial.access.borrow().clone();
         let outcome = tokio::select! {
             _ = &mut stop => return,
-            outcome = connect(&dial, &access) => outcome,
+            outcome = contain(SUBJECT, connect(&dial, &access)) => {
+                outcome.unwrap_or_else(|| Err(Failure::Unreachable(PANICKED.into())))
+            }
         };
         match outcome {
             Ok(live) => {
@@ -127,14 +134,13 @@ async fn serve(
     dial.queue.set_open(Some(raft_id));
     let up = PeerEvent::Up { addr: dial.addr.clone(), hello };
     dial.around.events.send(up).await.ok()?;
+    let running = connection::run_dialled(live, dial.queue.clone(), dial.around.clone());
     let (why, go_on) = tokio::select! {
         _ = stop => ("it is no longer a peer".to_owned(), None),
         () = is_revoked(dial.access.clone(), access) => {
             ("it has to prove the present raft.password".to_owned(), Some(()))
         }
-        why = connection::run_dialled(live, dial.queue.clone(), dial.around.clone()) => {
-            (why, Some(()))
-        }
+        why = contain(SUBJECT, running) => (why.unwrap_or_else(|| PANICKED.to_owned()), Some(())),
     };
     dial.queue.set_open(None);
     warn!(addr = %dial.addr, raft_id, "lost a peer: {why}");

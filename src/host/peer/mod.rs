@@ -17,6 +17,8 @@ pub(super) mod fuzz;
 pub(super) mod handshake;
 mod hello;
 mod identity;
+#[cfg(test)]
+mod panic_tests;
 mod pki;
 mod queue;
 mod routes;

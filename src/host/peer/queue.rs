@@ -3,7 +3,7 @@
 //! Raft repeats lost messages, and newer gossip replaces older; so a full queue drops the oldest
 //! gossip first, and refuses the newest frame when it holds none.
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
@@ -94,7 +94,8 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nobody panics while holding the queue")
+        // A connection that panics is closed, which resets its queue.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

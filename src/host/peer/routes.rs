@@ -2,7 +2,7 @@
 //! there.
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, oneshot};
 
@@ -88,7 +88,7 @@ impl Routes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("nobody panics while holding the targets")
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

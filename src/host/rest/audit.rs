@@ -9,6 +9,7 @@ use super::refused::Refused;
 use super::reply::Reply;
 use super::{access, changed, segment, snapshot};
 use crate::host::clock;
+use crate::host::panics::contain;
 use crate::host::request::{Handle, Request};
 use crate::host::rng::random_id;
 use crate::pure::cluster::command::{Command, Outcome};
@@ -20,6 +21,10 @@ pub struct Asked(pub Map<String, Value>);
 
 /// The header with the id of a request for a change.
 const HEADER: &str = "x-surus-request";
+
+/// Names a change in the log line of a panic. Changes run in tasks of their own, outside the
+/// connection's.
+const SUBJECT: &str = "a REST request";
 
 /// The id of a request for a change: in its answer, the log and its record.
 struct Id(String);
@@ -46,15 +51,24 @@ pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handl
         }
     };
     let (request, handle) = (request.clone(), handle.clone());
-    let done = rt::spawn(async move {
-        let reply = changed(&request, payload, &handle, asker.role).await;
+    let done = rt::spawn(contain(SUBJECT, async move {
+        // Contained separately, so that a change that panics is still recorded.
+        let reply = contain(SUBJECT, changed(&request, payload, &handle, asker.role)).await;
+        let reply = reply.unwrap_or_else(internal_error);
         // A leader asks for promises with each renewal, and no operator does.
         if segment(request.path()) != "failsafe" {
             record(&request, &handle, event(&request, &handle, at, &asker.name, &reply));
         }
         reply
-    });
-    done.await.unwrap_or_else(|_| Reply::error(503, "the daemon is stopping"))
+    }));
+    match done.await {
+        Ok(reply) => reply.unwrap_or_else(internal_error),
+        Err(_) => Reply::error(503, "the daemon is stopping"),
+    }
+}
+
+fn internal_error() -> Reply {
+    Reply::error(500, "internal error: the change may have taken effect; see this node's log")
 }
 
 fn event(request: &HttpRequest, handle: &Handle, at: String, by: &str, reply: &Reply) -> Event {
@@ -92,11 +106,11 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     // The node proposes it even if this interface is about to move to another address.
     let sent = handle.requests.try_send(Request::Propose { command, reply });
     let request = request.clone();
-    rt::spawn(async move {
+    rt::spawn(contain(SUBJECT, async move {
         if sent.is_err() || !matches!(outcome.await, Ok(Ok(Outcome::Done))) {
             refused(&request, &event);
         }
-    });
+    }));
 }
 
 /// The request was not let in, or asked for what cannot be. A conflict is none: without a majority the change may

@@ -18,6 +18,7 @@ use actix_web::{App, HttpResponse, web};
 use tokio_util::either::Either;
 
 use super::balancers::Balancers;
+use super::default_host::DefaultHost;
 use super::guesses::Guesses;
 use super::idle::{IDLE_MAX, while_used};
 use super::limit::{self, Place, Places};
@@ -26,6 +27,7 @@ use super::refused::Refused;
 use super::tls::{self, Stream, Tls};
 use super::{access, current, dispatch, socket};
 use crate::host::descriptors;
+use crate::host::panics::{catch, contain};
 use crate::host::postgres::tls::fingerprint;
 use crate::host::request::Handle;
 
@@ -80,10 +82,10 @@ pub fn serve(
                 let (tls, client) = (tls.clone(), stream.peer_addr().ok());
                 async move {
                     let opened = tls.open(stream).await.map_err(DispatchError::Io)?;
-                    Ok::<_, DispatchError>((opened, Protocol::Http1, client))
+                    Ok::<_, DispatchError>((DefaultHost::new(opened), Protocol::Http1, client))
                 }
             };
-            door.counted(fn_service(open).and_then(http.finish(door.app())))
+            contained(door.counted(fn_service(open).and_then(http.finish(door.app()))))
         })?;
     }
     if let Some(local) = local {
@@ -95,16 +97,37 @@ pub fn serve(
                 let ending = ending.clone();
                 async move { ending.notified().await }
             });
-            let http = http.on_connect_ext(socket::identify).finish(door.app());
-            let plain = |stream: UnixStream| async { Ok((stream, Protocol::Http1, None)) };
-            fn_service(plain).and_then(http)
+            let http = http.on_connect_ext(|stream: &DefaultHost<UnixStream>, held| {
+                socket::identify(stream.get_ref(), held);
+            });
+            let plain = |stream: UnixStream| async {
+                Ok((DefaultHost::new(stream), Protocol::Http1, None))
+            };
+            contained(fn_service(plain).and_then(http.finish(door.app())))
         })?;
     }
     Ok(server.run())
 }
 
-fn mark(stream: &Stream, held: &mut Extensions) {
-    let Either::Right(stream) = stream else { return };
+/// Wraps a service so that a panic ends only the connection on which it occurs.
+fn contained<S, F>(service: F) -> impl ServiceFactory<S, Config = (), InitError = F::InitError>
+where
+    F: ServiceFactory<S, Config = ()>,
+{
+    const SUBJECT: &str = "a REST connection";
+    apply_fn_factory(service, |stream: S, service: &F::Service| {
+        let served = catch(SUBJECT, || service.call(stream));
+        async move {
+            if let Some(served) = served {
+                contain(SUBJECT, served).await.transpose()?;
+            }
+            Ok::<(), F::Error>(())
+        }
+    })
+}
+
+fn mark(stream: &DefaultHost<Stream>, held: &mut Extensions) {
+    let Either::Right(stream) = stream.get_ref() else { return };
     held.insert(Encrypted);
     if let Some([own, ..]) = stream.get_ref().1.peer_certificates() {
         held.insert(Certified { subject: tls::subject(own), fingerprint: fingerprint(own) });
@@ -236,7 +259,7 @@ mod tests {
             let serves = async {
                 let opened = tls.open(far).await.expect("it speaks both");
                 let from = SocketAddr::from(([10, 0, 0, 3], 5));
-                http.call((opened, Protocol::Http1, Some(from))).await.ok();
+                http.call((DefaultHost::new(opened), Protocol::Http1, Some(from))).await.ok();
             };
             let asks = async {
                 let name = ServerName::try_from("h").expect("a name");

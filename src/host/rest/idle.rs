@@ -1,7 +1,7 @@
 //! The end of connections on which nothing is asked any more (SEC-41).
 //!
-//! The HTTP library has a limit for the first head of a connection, and for a pause between two requests. One byte of a
-//! second head ends that pause: the connection, and its slot, would last for ever.
+//! The HTTP library limits the time for a request head and the pause between two requests. This
+//! limit covers all other cases, such as a client that never reads its response.
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;

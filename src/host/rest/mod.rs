@@ -8,13 +8,18 @@ mod balancers;
 mod body;
 mod browser;
 mod change;
+mod default_host;
 mod door;
 mod failsafe;
+#[cfg(feature = "sim")]
+pub(super) mod fuzz;
 mod guesses;
 mod hosts;
 mod idle;
 mod interface;
 pub(super) mod limit;
+#[cfg(test)]
+mod listener_tests;
 mod members;
 mod own_certificate;
 mod rate;
@@ -187,6 +192,8 @@ async fn changed(
     role: RestRole,
 ) -> Reply {
     use crate::pure::patroni::switchover::Action;
+    #[cfg(test)]
+    crate::host::panics::tests::inject(request.path().as_bytes(), "change");
     let (body, segment) = (Body { request, payload }, segment(request.path()));
     if let Err(answer) = rights::may(role, request.method().as_str(), segment) {
         return answer.into();
