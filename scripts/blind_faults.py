@@ -373,7 +373,7 @@ BLIND_FAULTS = [
     ("timeline", "a promotion that is tried again begins one that was used before", "src/host/operations/promote.rs",
      "[[server.skip_timelines(timeline).await?]];\n    end_recovery(context,", "None"),
     ("data", "a leader that was heard long ago makes our copy needless", "src/pure/node/clearing.rs",
-     "heard.filter(|heard| [[heard.is_fresh(now, dynamic.loop_wait_ms)]])", "true"),
+     "view.reports(now, [[dynamic.ttl_ms]])", "u64::MAX"),
     ("sync", "data that were rewound hold what they had confirmed", "src/host/operations/pg_rewind.rs",
      "match [[server.name_copy().await]] {\n        Ok(id) =>",
      "{ let id = context.seen.borrow().local_copy.id; Ok::<_, Problem>(id) }"),
@@ -1491,7 +1491,7 @@ BLIND_FAULTS = [
     ("quorum", "the end of the stream is not told to the others", "src/host/node/report.rs",
      "detached_at: [[self.flows.borrow().detached_at()]],", "0"),
     ("slots", "consumers wait for a standby that is gone", "src/host/node/awaited_slots.rs",
-     "[[heard.is_fresh(now, loop_wait_ms)]]", "true"),
+     "let reports = [[context.reports(&view)]];", "view.reports(0, u64::MAX)"),
     ("sync", "the names go before the log knows", "src/host/node/config_files.rs",
      "cluster.config.is_none() || off && [[cluster.sync.is_none()]]", "true"),
     ("slots", "a lower wal_level keeps PostgreSQL from starting", "src/host/node/config_files.rs",
@@ -1677,7 +1677,7 @@ BLIND_FAULTS = [
     ("quorum", "the log is not prepared for the next setting", "src/pure/cluster/sync/quorum.rs",
      "publish(look, &known.weakened([[&target]]))", "&now"),
     ("sync", "the synchronous standby changes with every kilobyte", "src/pure/cluster/sync/able.rs",
-     "let not_yet = [[![\"sync\", \"quorum\"].contains(&sender.sync_state.as_str())]];", "false"),
+     "let not_yet = [[!is_synchronous(sender)]];", "false"),
     ("config", "a shorter ttl of a replaced configuration is not noted", "src/pure/cluster/apply.rs",
      "self.config = Some(value);\n        self.config_version = index;\n        self.note_standby();\n        [[self.note_ttl();]]", ""),
     ("sites", "the remote of a replaced configuration is not noted", "src/pure/cluster/apply.rs",
@@ -1816,7 +1816,7 @@ BLIND_FAULTS = [
     ("reload", "a certificate between nodes that cannot be used is in force", "src/host/node/reload.rs",
      "[[new.raft.tls = old.raft.tls.clone();]]", ""),
     ("switchover", "a leader stops for a member that is silent", "src/host/node/cycle.rs",
-     "silent: [[silent(&view.facts, now, dynamic.loop_wait_ms)]],", "Vec::new()"),
+     "silent: [[context.reports(&view).silent(&view.cluster, started_at)]],", "Vec::new()"),
     ("switchover", "a leader stops for a member whose connection is gone", "src/host/node/cycle.rs",
      "disconnected: [[view.raft.disconnected().collect()]],", "Vec::new()"),
     # ---- found by asking of each line of the guard, the stores and the peers which test would miss it
@@ -2220,7 +2220,7 @@ BLIND_FAULTS = [
      "url.or_else(|| [[Some(variable(\"DCS_URL\")?.to_string_lossy().into_owned())]]);", "None"),
     # a_variable_names_the_way_to_the_cluster
     ("slots", "no member counts as silent: the slot of one that is gone holds WAL for ever", "src/host/node/slots.rs",
-     "silent: &[[absent(own, &view.cluster, &view.facts, now, dynamic.loop_wait_ms)]],", "Default::default()"),
+     "silent: &[[context.reports(&view).absent(&view.cluster)]],", "Default::default()"),
     ("slots", "the slot of an operator's consumer is dropped while it is away", "src/host/node/slots.rs",
      "&|name| [[made.knows(name)]],", "true"),
     ("slots", "unclaimed slots are dropped in a pause", "src/host/node/slots.rs",
@@ -2313,7 +2313,7 @@ BLIND_FAULTS = [
      "let server = Server { connection, pgpass: [[fresh.pgpass]], ..server };", "server.pgpass.clone()"),
     # a_reload_takes_the_new_user_and_not_the_new_port
     ("slots", "those of members that are gone hold WAL for ever", "src/host/node/slots.rs",
-     "silent: [[&absent(own, &view.cluster, &view.facts, now, dynamic.loop_wait_ms)]],",
+     "silent: [[&context.reports(&view).absent(&view.cluster)]],",
      "&std::collections::BTreeSet::new()"),
     # the_time_runs_for_slots_of_silent_members_alone
     ("files", "the rules of bootstrap.pg_hba reach no pg_hba.conf", "src/host/node/config_files.rs",

@@ -4,6 +4,7 @@
 //! Assembled by the consensus thread and the node's actor; never waits for Raft.
 mod promises;
 mod recorded;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ use super::cluster::{Millis, RaftId};
 use super::shared::Shared;
 pub use promises::Promises;
 pub use recorded::Recorded;
+pub(crate) use reports::Reports;
 
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,7 +58,10 @@ pub struct Heard {
 const SILENCE_MS_MIN: Millis = 10_000;
 
 impl Heard {
-    /// True while the facts are young enough to decide by: members send theirs at every beat.
+    /// Returns true if the facts are at most 10 s or three `loop_wait` old.
+    ///
+    /// This function, [`silent`], [`absent`] and [`others`] are kept for API compatibility. In the
+    /// daemon, a report expires after `ttl` instead.
     pub fn is_fresh(&self, now: Millis, loop_wait_ms: Millis) -> bool {
         now <= self.heard_at + SILENCE_MS_MIN.max(3 * loop_wait_ms)
     }

@@ -9,6 +9,7 @@ use std::mem::Discriminant;
 use super::event::{DaemonEvent, Event, HostEvent};
 use super::fault::Fault;
 use super::plan::Plan;
+use super::power_loss::Outages;
 use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
 use crate::pure::cluster::Millis;
@@ -35,6 +36,8 @@ pub struct Context {
     pub healed: bool,
     /// Prints every line of the log at once.
     pub verbose: bool,
+    /// The hosts that have lost power without closing their connections.
+    pub(super) outages: Outages,
     queue: Queue,
     serial: u64,
     events: u64,
@@ -53,6 +56,7 @@ impl Context {
             last_fault: None,
             healed: false,
             verbose: false,
+            outages: Outages::default(),
             queue: Queue::default(),
             serial: 0,
             events: 0,

@@ -139,6 +139,7 @@ impl Plan {
         self.reload_ms_max = [0, 200, 3000][rng.below(3)];
         self.wal_flush_ms_max = [0, 5, 60][rng.below(3)];
         self.one_disk = self.seed.is_multiple_of(2);
+        self.silent_power_cuts = !self.seed.is_multiple_of(3);
         if rng.in_thousand(100) {
             let (node, ms) = (rng.below(self.nodes), rng.between(3_000, 30_000));
             self.faults.push((0, Fault::ComesLate { node, ms }));

@@ -90,7 +90,10 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     let cluster = postgres.cluster()?;
     let end = lsn_of(postgres.flushed());
     let recovers = server.in_recovery;
-    let streams = server.streamed_at.is_some_and(|at| ctx.now < at + STREAMS_MS);
+    let streams = server.streamed_at.is_some_and(|at| match server.upstream {
+        Some(from) => ctx.outages.appears_open(from, at + STREAMS_MS, ctx.now),
+        None => ctx.now < at + STREAMS_MS,
+    });
     let replayed = lsn_of(server.replayed);
     let mut sql = SqlFacts {
         in_recovery: recovers,
@@ -134,7 +137,10 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
         return Vec::new();
     };
     let wanted = sync_names::read(&cluster.synchronous_standby_names);
-    let fresh = server.senders.iter().filter(|(_, s)| ctx.now < s.seen_at + SENDER_MS);
+    let fresh = server
+        .senders
+        .iter()
+        .filter(|(from, s)| ctx.outages.appears_open(**from, s.seen_at + SENDER_MS, ctx.now));
     let sender = |(other, sender): (&usize, &Sender)| {
         let name = ctx.plan.name_of(*other);
         let counts = wanted.as_ref().is_some_and(|(_, names)| names.contains(&name));

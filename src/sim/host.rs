@@ -234,6 +234,9 @@ impl Host {
     /// Cuts the power: nothing that was not flushed remains, nothing runs.
     pub fn cut_power(&mut self, network: &mut Network, ctx: &mut Context) {
         ctx.log(self.at, "the power is cut");
+        if ctx.plan.silent_power_cuts {
+            ctx.outages.begin(self.at, ctx.now);
+        }
         network.resume(self.at);
         self.sleeping.drain(..).for_each(|event| ctx.after(0, event));
         self.kill_daemon("no power", network, ctx);
@@ -248,6 +251,7 @@ impl Host {
     /// Switches the power on again; the daemon is started with the machine.
     pub fn give_power(&mut self, ctx: &mut Context) {
         self.powered = true;
+        ctx.outages.end(self.at, ctx.now);
         let wait = ctx.rng.between(50, 800);
         ctx.on_host(self.at, wait, HostEvent::StartDaemon);
     }

@@ -21,7 +21,6 @@ use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::{Millis, RaftId};
 use crate::pure::config::Decoding;
 use crate::pure::postgres::slot::slot_name;
-use crate::pure::view::others;
 
 /// The time after which a consumer may go away or come back, in ms: it is away for one in three.
 const READS_MS: Millis = 5_000;
@@ -146,7 +145,8 @@ fn follow(
     sql: &SqlFacts,
 ) -> Option<String> {
     let mut known = world.hosts[at].disk.slots.known.clone();
-    let steps = decide(&world.hosts[at], wanted, sql, &mut known)?;
+    let steps =
+        decide(&world.hosts[at], world.hosts[at].local(&world.ctx), wanted, sql, &mut known)?;
     let mut waits = Vec::new();
     for (name, _, step) in steps {
         let copied = leaders_slot(world, at, name);
@@ -174,12 +174,13 @@ fn follow(
 /// Takes account of this replica's copies; the next steps.
 fn decide<'w>(
     host: &Host,
+    now: Millis,
     wanted: &'w [(String, Decoding)],
     sql: &SqlFacts,
     known: &mut Known,
 ) -> Option<Vec<(&'w str, &'w Decoding, Step)>> {
     let core = &host.daemon.as_ref()?.core;
-    let heard = |id: &RaftId| core.heard().get(id).map(|heard| &*heard.facts);
+    let heard = |id: &RaftId| core.reports(now).get(*id);
     let own = (core.id(), host.member.tags.nofailover());
     let replica = Replica::beside_leader(own, core.cluster(), sql, heard)?;
     replica.look(wanted, known);
@@ -201,8 +202,7 @@ fn restart_for(world: &mut World, at: usize, waits: &[&str]) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     let now = host.local(ctx);
     let Some(Daemon { core, restarts, requests, .. }) = &mut host.daemon else { return };
-    let (own, loop_wait_ms) = (core.id(), core.dynamic().loop_wait_ms);
-    let others = others(own, core.heard(), now, loop_wait_ms);
+    let (own, others) = (core.id(), core.reports(now).others());
     let rests = core.cluster().is_paused() || core.founding_record().promise.is_some();
     if restarts.is_due(waits, own, &others, rests, now) {
         restarts.note(waits, now);

@@ -55,6 +55,7 @@ pub mod operations;
 pub mod plan;
 pub mod postgres;
 mod postmaster;
+mod power_loss;
 mod queue;
 pub mod remote_site;
 mod replication;

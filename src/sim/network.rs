@@ -177,7 +177,7 @@ impl Network {
     /// Closes a dead process's connections, as its kernel does; the peers notice if they can be reached.
     pub fn close_connections(&mut self, at: usize, ctx: &mut Context) {
         for other in 0..ctx.plan.nodes {
-            if self.reaches(at, other) {
+            if self.reaches(at, other) && !ctx.outages.is_off(at) {
                 self.disconnect(at.min(other), at.max(other), ctx);
             }
         }

@@ -76,6 +76,8 @@ pub struct Plan {
     pub has_consumer: bool,
     /// State and data are on one disk: where that is stuck, commits wait, and the node says so as the daemon does.
     pub one_disk: bool,
+    /// A host that loses power sends no FIN or RST, so its peers keep their connections open.
+    pub silent_power_cuts: bool,
     /// Nodes without PostgreSQL, which only vote: the last ones.
     pub witnesses: usize,
     /// Members that vote in Raft, at most.
@@ -144,6 +146,7 @@ impl Plan {
             watchdog: false,
             has_consumer: false,
             one_disk: false,
+            silent_power_cuts: false,
             witnesses: 0,
             voters_max: 5,
             adopts: Adopts::Nothing,

@@ -13,7 +13,7 @@ use crate::pure::config::{Dynamic, SynchronousMode};
 use crate::pure::consensus::Consensus;
 use crate::pure::node::situation::{Situation, Sources};
 use crate::pure::operation::Method;
-use crate::pure::view::{Heard, silent};
+use crate::pure::view::Heard;
 
 /// The values that this node's situation is made of now; `None` without a daemon. One that has just come back is given
 /// the situation at once, as in production: what it does not know yet of its lease, its guard knows.
@@ -37,7 +37,7 @@ pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
         is_returning: core.is_returning(local),
         wall_clock: cluster.failover.as_ref().map(|_| wall_clock(ctx.now)),
         requests: daemon.requests.clone(),
-        silent: silent(heard, local, core.dynamic().loop_wait_ms),
+        silent: core.reports(local).silent(cluster, Some(core.started_at())),
         disconnected: core.disconnected().collect(),
         heard: heard.iter().map(|(id, heard)| (*id, known(heard))).collect(),
     })

@@ -16,7 +16,6 @@ use crate::pure::cluster::Millis;
 use crate::pure::node::slots::Node;
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::slot::slot_name;
-use crate::pure::view::absent;
 
 /// The time for which the client of the permanent slots reads, and then is away, in ms.
 const READS_MS: Millis = 15_000;
@@ -45,7 +44,7 @@ fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option
         own: core.id(),
         cluster,
         heard: &heard.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
-        silent: &absent(core.id(), cluster, heard, now, dynamic.loop_wait_ms),
+        silent: &core.reports(now).absent(cluster),
         holds_lease: core.live_lease(now).is_some(),
         dynamic,
         sql,

@@ -67,6 +67,7 @@ mod removal;
 mod rewind;
 mod rolling;
 mod settings;
+mod silent_hosts;
 mod single;
 mod slots;
 mod snapshot;

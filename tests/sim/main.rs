@@ -10,4 +10,5 @@ mod linearizability;
 mod operations;
 mod replay;
 mod scenarios;
+mod silent_hosts;
 mod size;

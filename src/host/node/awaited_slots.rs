@@ -1,6 +1,5 @@
 //! Keeps a dying leader from having sent consumers of logical decoding what the next one lacks: sets
 //! `synchronized_standby_slots`, which exists from PostgreSQL 17 on.
-use crate::host::clock;
 use crate::host::node::NodeContext;
 use crate::host::node::config_files::{self, AWAITED_SLOTS};
 use crate::pure::cluster::slots::awaited::awaited_slots;
@@ -31,15 +30,13 @@ pub async fn keep_awaited_slots(context: &NodeContext) {
 }
 
 fn wanted(context: &NodeContext) -> Option<String> {
-    let (view, loop_wait_ms, now) = (context.view(), context.dynamic().loop_wait_ms, clock::now());
+    let view = context.view();
     if !view.lease.held || context.is_creating() {
         return None;
     }
     let seen = context.seen.borrow();
-    awaited_slots(context.id, &view.cluster, seen.server.sql.as_ref()?, |id| {
-        let heard = view.facts.get(id).filter(|heard| heard.is_fresh(now, loop_wait_ms));
-        heard.map(|heard| &*heard.facts)
-    })
+    let reports = context.reports(&view);
+    awaited_slots(context.id, &view.cluster, seen.server.sql.as_ref()?, |id| reports.get(*id))
 }
 
 async fn put(context: &NodeContext) -> Result<(), Problem> {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use actix::Addr;
 use tokio::sync::{Notify, watch};
 
+use crate::host::clock;
 use crate::host::consensus::{Consensus, SetMember, Tell};
 use crate::host::deadline::SharedDeadline;
 use crate::host::guard::Guard;
@@ -30,7 +31,7 @@ use crate::pure::consensus::io::Input;
 use crate::pure::node::known::Flows;
 use crate::pure::postgres::state::PgState;
 use crate::pure::problem::Problem;
-use crate::pure::view::{LocalView, MachineView, View};
+use crate::pure::view::{LocalView, MachineView, Reports, View};
 
 pub use orders::{Asked, RestartReply};
 
@@ -140,6 +141,11 @@ impl NodeContext {
 
     pub fn view(&self) -> Arc<View> {
         self.view.borrow().clone()
+    }
+
+    /// Returns the members' reports in `view` as of now.
+    pub(crate) fn reports<'a>(&self, view: &'a View) -> Reports<'a> {
+        view.reports(clock::now(), self.dynamic().ttl_ms)
     }
 
     /// The server of this node.

@@ -25,7 +25,7 @@ use crate::pure::node::situation::{Situation, Sources};
 use crate::pure::operation::Method;
 use crate::pure::patroni::pause::second_primaries;
 use crate::pure::patroni::restart::{self, STARTED};
-use crate::pure::view::{View, silent};
+use crate::pure::view::View;
 
 /// Pause before a scheduled restart that is due looks again for the facts about the server.
 const FACTS_AGAIN_MS: u64 = 200;
@@ -34,6 +34,7 @@ const FACTS_AGAIN_MS: u64 = 200;
 pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
     let (node, mut view) = (node.into(), context.view.clone());
     let mut pulse_at = clock::now();
+    context.seen.borrow_mut().started_at = Some(pulse_at);
     while !context.is_over.get() {
         view.mark_unchanged();
         refresh_dynamic(&context);
@@ -81,10 +82,12 @@ fn config_version(view: &View) -> Option<u64> {
     view.cluster.config.as_ref().map(|_| view.cluster.config_version)
 }
 
-/// Milliseconds until the next cycle: until the housekeeping, the lease's deadline or a scheduled
-/// restart, whichever comes first; at least 1.
+/// Milliseconds until the next cycle: until the housekeeping, the lease's deadline, the expiry of
+/// a report or a scheduled restart, whichever comes first; at least 1.
 fn next_wake(context: &NodeContext, pulse_at: u64) -> u64 {
     let now = clock::now();
+    let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
+    let pulse_at = expiry.map_or(pulse_at, |at| at.min(pulse_at));
     let deadline = context.view().lease.deadline.filter(|at| *at > now);
     let next = deadline.map_or(pulse_at, |at| at.min(pulse_at)).saturating_sub(now);
     restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)
@@ -244,6 +247,7 @@ pub fn situation(context: &NodeContext) -> Situation {
         let seen = context.seen.borrow();
         (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
     };
+    let started_at = context.seen.borrow().started_at;
     Situation::compute(Sources {
         own: context.id,
         copy: own.copy,
@@ -252,7 +256,7 @@ pub fn situation(context: &NodeContext) -> Situation {
         settings: &settings,
         live_epoch: live.then_some(view.lease.epoch),
         heard: &heard,
-        silent: silent(&view.facts, now, dynamic.loop_wait_ms),
+        silent: context.reports(&view).silent(&view.cluster, started_at),
         disconnected: view.raft.disconnected().collect(),
         requests: context.asked.requests.borrow().clone(),
         methods: methods(context),

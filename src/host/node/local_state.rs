@@ -52,6 +52,8 @@ pub struct LocalState {
     pub restart_timeout_ms: Option<u64>,
     /// The time at which `pre_promote` failed last, and for people the wall clock then.
     pub pre_promote_failed: Option<(Millis, String)>,
+    /// The time (CLOCK_BOOTTIME, ms) of this daemon's first HA cycle; `None` before it.
+    pub started_at: Option<Millis>,
     /// Number of the latest facts of this node; each new set has the next one.
     pub serial: u64,
     /// The last sentence of [`NodeContext::warn_once`](super::NodeContext::warn_once).

@@ -169,7 +169,7 @@ async fn follow(
     sql: &SqlFacts,
 ) -> Result<(), Problem> {
     let view = context.view();
-    let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
+    let heard = |id: &RaftId| context.reports(&view).get(*id);
     let own = (context.id, context.never_leads());
     let Some(replica) = Replica::beside_leader(own, &view.cluster, sql, heard) else {
         return Ok(());

@@ -83,6 +83,7 @@ impl NodeContext {
             log_write_us_max: self.view().raft.fsync_max_us,
             phase_ms: self.since_last_transition(),
             remarks: seen.remarks.told(clock::now(), self.view().cluster.is_paused()),
+            lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
         }
     }

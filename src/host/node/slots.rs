@@ -5,7 +5,6 @@ use crate::host::clock;
 use crate::host::node::{NodeContext, logical_slots, monitor};
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::node::slots::{Node, Slots};
-use crate::pure::view::absent;
 
 /// Creates, moves and drops the slots of this node, with the housekeeping.
 pub async fn keep_slots(context: &Rc<NodeContext>) {
@@ -15,12 +14,11 @@ pub async fn keep_slots(context: &Rc<NodeContext>) {
     let Some(sql) = context.seen.borrow().server.sql.clone() else { return };
     let Ok(server) = context.server() else { return };
     let (view, dynamic) = (context.view(), context.dynamic());
-    let (own, now) = (context.id, clock::now());
     let node = Node {
-        own,
+        own: context.id,
         cluster: &view.cluster,
         heard: &view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
-        silent: &absent(own, &view.cluster, &view.facts, now, dynamic.loop_wait_ms),
+        silent: &context.reports(&view).absent(&view.cluster),
         dynamic: &dynamic,
         sql: &sql,
         holds_lease: view.lease.held,

@@ -132,14 +132,16 @@ async fn writes_on(
     server: &Server,
     (source, lineage): (&Source, &Lineage),
 ) -> Result<bool, Problem> {
-    if let Some(sql) = heard_sql(&context.view(), source) {
+    let view = context.view();
+    if let Some(sql) = context.reports(&view).named(&source.member).and_then(|it| it.sql.as_ref()) {
         return Ok(sql.writes_on(lineage.timeline));
     }
     let remote = source::replication_remote(context, source).await?;
     Ok(server.probe(&remote).await?.accepts_writes)
 }
 
-/// The latest answer of the source's PostgreSQL; `None` while that does not answer.
+/// The latest answer of the source's PostgreSQL; `None` while that does not answer. The report
+/// may have expired, so use the answer only as a reason to refuse the source.
 pub(super) fn heard_sql<'a>(view: &'a View, source: &Source) -> Option<&'a SqlFacts> {
     let heard = view.facts.values().find(|heard| heard.facts.name == source.member);
     heard.and_then(|heard| heard.facts.sql.as_ref())
@@ -226,7 +228,7 @@ async fn leader_is_ready(context: &NodeContext, source: &Source) -> Result<(), P
     let follows = context.dynamic().standby_cluster.is_some();
     let ready = || {
         let view = context.view();
-        view.facts.values().any(|h| h.facts.name == source.member && is_ready(&h.facts, follows))
+        context.reports(&view).named(&source.member).is_some_and(|facts| is_ready(facts, follows))
     };
     let leads = || context.view().cluster.leader() == Some(source.member.as_str());
     if !leads() {

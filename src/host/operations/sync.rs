@@ -43,7 +43,7 @@ pub async fn leave_set(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     monitor::poll(context, 0).await;
     loop {
         let view = context.view();
-        let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
+        let heard = |id: &RaftId| context.reports(&view).get(*id);
         if !commits_wait_for(&view.own_name, &view.cluster, heard) {
             return Ok(Report::Done);
         }

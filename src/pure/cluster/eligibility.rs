@@ -111,7 +111,17 @@ pub type Kept = (u32, Lsn);
 /// # Errors
 /// The first reason why not.
 pub fn may_lead<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a Facts, Ineligible> {
-    let facts = may_create(member, fresh)?;
+    check_host(may_create(member, fresh)?)
+}
+
+/// Returns false if the member reports something that would prevent its promotion in a failover.
+pub(super) fn is_promotable(facts: &Facts) -> bool {
+    let is_available = !facts.lacks_quorum && facts.phase != Phase::Rebuilding;
+    is_available && !facts.nofailover() && check_host(facts).is_ok()
+}
+
+/// Checks that the member's host is able to run a primary.
+fn check_host(facts: &Facts) -> Result<&Facts, Ineligible> {
     if facts.watchdog_failed {
         return Err(Ineligible::WatchdogUnusable);
     }

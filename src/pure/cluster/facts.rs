@@ -117,6 +117,9 @@ pub struct Facts {
     /// Sentences for the list of members: what it has dropped lately, and what it cannot do in a pause.
     #[serde(default)]
     pub remarks: Vec<String>,
+    /// True if the node has had no contact with a Raft majority for `ttl`. The consensus sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_quorum: bool,
     /// Version of Surus that the node runs.
     pub version: String,
 }
@@ -125,6 +128,19 @@ impl Facts {
     /// Its PostgreSQL runs, and serves no client or only reads.
     pub fn hangs(&self) -> bool {
         self.disk_hangs || self.postmaster_hangs
+    }
+
+    /// Returns what remains of this report once it has expired: the identity of the member and of
+    /// its copy, and its tags. The member then counts as not running.
+    pub(crate) fn expired(&self) -> Facts {
+        Facts {
+            raft_id: self.raft_id,
+            name: self.name.clone(),
+            has_postgres: self.has_postgres,
+            copy: self.copy,
+            tags: self.tags.clone(),
+            ..Facts::default()
+        }
     }
 
     /// How far it is as the leader of this epoch; unknown while it does not write.

@@ -19,7 +19,7 @@ use super::state::{ClusterState, CopyId, Sync};
 use crate::pure::config::{Dynamic, SynchronousMode};
 use crate::pure::postgres::sync_names::{self, first_names, waited_for};
 use able::{able, says_it_streams};
-use unheard::unheard;
+pub(crate) use unheard::unheard;
 
 /// A name that no standby has: with `synchronous_mode_strict` commits wait until a standby is
 /// there. For a moment it is also set before PostgreSQL waits for any standby, to see whether it

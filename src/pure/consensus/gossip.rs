@@ -30,6 +30,8 @@ pub struct Gossip {
     parted: BTreeMap<RaftId, (Option<Millis>, Millis)>,
     /// The latest facts of every member that sent any; our own included.
     received: BTreeMap<RaftId, Heard>,
+    /// The time since which this daemon has been able to receive facts.
+    pub(super) started_at: Millis,
     /// The latest facts about this node, as they are sent.
     own: Shared<Facts>,
     /// The time since which our PostgreSQL has served no client, and nothing else is done with it; `None`: it serves.
@@ -49,6 +51,7 @@ impl Gossip {
             answered: BTreeMap::new(),
             parted: BTreeMap::new(),
             received: BTreeMap::new(),
+            started_at: 0,
             own: Facts { raft_id: id, ..Facts::default() }.into(),
             down_since: None,
             asked_by: None,
@@ -89,10 +92,9 @@ impl Gossip {
         self.answered.get(&id) > Some(&since)
     }
 
-    /// A member's latest facts, if they are not too old to mean anything.
+    /// Returns the latest facts of a connected member, unless they have expired.
     pub fn recent(&self, ctx: &Context, id: RaftId) -> Option<&Facts> {
-        let bound = (3 * ctx.dynamic.loop_wait_ms).max(10_000);
-        let received = self.received.get(&id).filter(|h| ctx.now <= h.heard_at + bound)?;
+        let received = self.received.get(&id).filter(|h| h.is_current(ctx.now, ctx.ttl_ms()))?;
         self.is_reachable(ctx, id).then_some(&received.facts)
     }
 

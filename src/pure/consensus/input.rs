@@ -82,6 +82,8 @@ impl Consensus {
             self.requests.stay();
         }
         facts.last_leader = self.evidence.seen.last_leader(self.agreed.cluster());
+        let (now, ttl_ms) = (self.clock.now, context_of!(self).ttl_ms());
+        facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
         let own = self.gossip.describe(&context_of!(self), facts, self.requests.is_leaving());
         self.receive(own);
         self.gossip.send_own(&context_of!(self), &mut self.out);

@@ -64,7 +64,7 @@ use crate::pure::cluster::node_key::NodeKey;
 use crate::pure::cluster::state::{ClusterState, Member};
 use crate::pure::cluster::{Millis, RaftId};
 use crate::pure::config::Dynamic;
-use crate::pure::view::{Heard, View};
+use crate::pure::view::{Heard, Reports, View};
 
 /// A node's agreement with the others.
 pub struct Consensus {
@@ -135,6 +135,7 @@ impl Consensus {
             returned: log.as_ref().map(|log| (now, log.last().0)),
             out: Outbox::default(),
         };
+        consensus.gossip.started_at = now;
         if let Some(log) = log {
             consensus.restore(log);
         }
@@ -218,6 +219,17 @@ impl Consensus {
     /// The latest facts of every member that sent any; our own included.
     pub fn heard(&self) -> &BTreeMap<RaftId, Heard> {
         self.gossip.received()
+    }
+
+    /// Returns the members' reports as of `now`.
+    pub(crate) fn reports(&self, now: Millis) -> Reports<'_> {
+        let deadline = self.live_lease(now).map(|(_, deadline)| deadline);
+        Reports::new(self.id(), self.heard(), now, self.dynamic().ttl_ms, deadline)
+    }
+
+    /// Returns the time (own clock) at which this daemon started.
+    pub(crate) fn started_at(&self) -> Millis {
+        self.gossip.started_at
     }
 
     /// How far the present leader, or the last one, was heard to be, as far as that binds the next one.

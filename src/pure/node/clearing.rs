@@ -67,9 +67,8 @@ fn another_copy_leads(view: &View, lease: &Lease, dynamic: &Dynamic, now: Millis
     if lease.holder == view.own_id {
         return view.lease.held && remote.is_some_and(|remote| remote.host.is_some());
     }
-    let heard = view.facts.get(&lease.holder);
-    heard.filter(|heard| heard.is_fresh(now, dynamic.loop_wait_ms)).is_some_and(|heard| {
-        remote.is_some() || heard.facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
+    view.reports(now, dynamic.ttl_ms).get(lease.holder).is_some_and(|facts| {
+        remote.is_some() || facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
     })
 }
 
@@ -107,7 +106,7 @@ mod tests {
     /// It may be gone for good, and with it the last other copy.
     #[test]
     fn a_leader_that_is_silent_makes_no_copy_needless() {
-        assert_eq!(judged(&leads(2, false), 200_000), Clearing::Awaited);
+        assert_eq!(judged(&leads(2, false), 55_000), Clearing::Awaited);
     }
 
     /// The leader of a later lease may lack what this copy has.

@@ -227,7 +227,7 @@ pub struct Sources<'a> {
     pub live_epoch: Option<u64>,
     /// The latest facts of each member, this node's own included.
     pub heard: &'a BTreeMap<RaftId, &'a Facts>,
-    /// Members whose latest facts are too old to decide by; never this node.
+    /// Members that have not reported for `ttl`; never this node.
     pub silent: Vec<RaftId>,
     /// Members that this node has no connection to: their facts may be young, and they gone. Never
     /// this node.

@@ -232,8 +232,7 @@ impl<'a> Snapshot<'a> {
             return true;
         }
         let connected = self.view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
-        let heard = self.view.facts.get(&id);
-        connected && heard.is_some_and(|heard| heard.is_fresh(self.now, self.dynamic.loop_wait_ms))
+        connected && self.heard(id).is_some()
     }
 
     /// This node has a connection to that member, or is it. A daemon that hangs keeps its connections for a while.
@@ -244,7 +243,7 @@ impl<'a> Snapshot<'a> {
     /// The latest facts of a member, unless they are older than ttl. Our own always count.
     pub fn heard(&self, id: RaftId) -> Option<&'a Heard> {
         let heard = self.view.facts.get(&id)?;
-        let young = heard.heard_at.saturating_add(self.dynamic.ttl_ms) > self.now;
+        let young = heard.is_current(self.now, self.dynamic.ttl_ms);
         (young || id == self.view.own_id).then_some(heard)
     }
 }

@@ -1,5 +1,8 @@
 //! The questions that time answers, asked ten times a second: what lasts too long, and what changes without a cause.
-use super::{answers, at_rest, commits_end, disturbances, free_lease, idle_log, successor, votes};
+use super::{
+    answers, at_rest, commits_end, disturbances, free_lease, idle_log, silent_standby, successor,
+    votes,
+};
 use crate::sim::world::World;
 
 /// Asks them.
@@ -20,5 +23,7 @@ pub fn check(world: &mut World) {
     let finding = free_lease::is_kept_back(world);
     world.checks.note("P7", finding);
     let finding = commits_end::waits_in_vain(world);
+    world.checks.note("I-QC", finding);
+    let finding = silent_standby::stays_synchronous(world);
     world.checks.note("I-QC", finding);
 }

@@ -30,6 +30,7 @@ pub mod orders;
 pub mod promise_kept;
 pub mod reset_in_time;
 pub mod second_primary;
+mod silent_standby;
 pub mod stays_well;
 pub mod strict_mode;
 pub mod successor;

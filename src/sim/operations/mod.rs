@@ -157,7 +157,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
             propose::await_received(host, member.as_deref(), (timeline, lsn))
         }
         Operation::SetSynchronousStandbyNames { value } => sync::set_names(world, at, work, &value),
-        Operation::LeaveSynchronousSet => sync::leave_set(host),
+        Operation::LeaveSynchronousSet => sync::leave_set(host, ctx),
         Operation::Run(_) => Again(1000), // the frame runs it
     }
 }

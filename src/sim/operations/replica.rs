@@ -7,13 +7,15 @@ use crate::sim::daemon::Work;
 use crate::sim::data_directory::{Cluster, Data};
 use crate::sim::host::Host;
 use crate::sim::remote_site::REMOTE;
-use crate::sim::replication::{answering, copy_of, needs_more_wal};
+use crate::sim::replication::{answering, copy_of, needs_more_wal, node_of};
 use crate::sim::world::World;
 
 /// Copies in a thousand that need WAL of their source before they are consistent.
 const UNRIPE: u64 = 400;
 /// The polls until a copy is complete.
 const COPY_POLLS: u32 = 4;
+/// The time between two polls of a copy that hangs, in ms. It is shorter than a reboot.
+const HANG_POLL_MS: u64 = 40;
 
 pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progress {
     let is_member = |source: &Source| {
@@ -30,6 +32,10 @@ pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progre
 
 pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) -> Progress {
     let Some(source) = source else { return Progress::failed("there is nobody to copy from") };
+    let hangs = |from: usize| world.ctx.outages.copy_hangs(from, world.ctx.now);
+    if work.polls > 1 && node_of(source, world.hosts.len()).is_some_and(hangs) {
+        return Again(HANG_POLL_MS);
+    }
     let from = answering(world, at, source);
     let fails = world.ctx.fails();
     let remote = world.remote.is_source(source).then_some(REMOTE);

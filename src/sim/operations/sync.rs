@@ -3,6 +3,7 @@
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
 use crate::pure::operation::Report;
+use crate::sim::context::Context;
 use crate::sim::daemon::Progress::{self, Again, Done};
 use crate::sim::daemon::Work;
 use crate::sim::event::HostEvent;
@@ -48,9 +49,9 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
 }
 
 /// Done when commits do not wait for this standby.
-pub fn leave_set(host: &Host) -> Progress {
+pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
-    let heard = |id: &RaftId| daemon.core.heard().get(id).map(|heard| &*heard.facts);
+    let heard = |id: &RaftId| daemon.core.reports(host.local(ctx)).get(*id);
     match commits_wait_for(&host.name, daemon.core.cluster(), heard) {
         true => Again(POLL_MS),
         false => Done(Report::Done),

@@ -26,7 +26,7 @@ pub(super) fn left_archive(
 }
 
 fn a_member_writes(context: &NodeContext) -> bool {
-    context.view().facts.values().any(|heard| heard.facts.is_writable())
+    context.reports(&context.view()).all().any(|facts| facts.is_writable())
 }
 
 /// True while recovery here may need WAL that only the archive of another site has.

@@ -6,7 +6,6 @@ use crate::host::node::NodeContext;
 use crate::host::postgres::Server;
 use crate::pure::cluster::Millis;
 use crate::pure::problem::Problem;
-use crate::pure::view::others;
 
 /// Restarts this replica for the slots that wait for it, one replica after the other, and only while
 /// no client runs a statement here. Any other restart puts them into place as well.
@@ -15,9 +14,9 @@ pub(super) async fn restart_for_slots(
     server: &Server,
     waits: &[&str],
 ) -> Result<(), Problem> {
-    let (now, view, loop_wait_ms) = (clock::now(), context.view(), context.dynamic().loop_wait_ms);
+    let (now, view) = (clock::now(), context.view());
     // A silent member holds up no restart, whatever it did last.
-    let others = others(context.id, &view.facts, now, loop_wait_ms);
+    let others = context.reports(&view).others();
     // Without a majority the leader names no other standby for commits that would wait for this one.
     let (own, rests) = (context.id, view.cluster.is_paused() || view.lease.failsafe);
     let is_due = {

@@ -1,14 +1,16 @@
 //! The members that could be synchronous, in the order in which they are preferred.
 use std::cmp::Reverse;
 
+use crate::pure::cluster::eligibility::is_promotable;
 use crate::pure::cluster::facts::{Facts, Phase};
 use crate::pure::cluster::sql_facts::{SqlFacts, Walsender};
 use crate::pure::config::Dynamic;
 use crate::pure::postgres::state::PgState;
 
 /// The members that could be synchronous now, each with the word whether it may lead: running,
-/// streaming, not tagged away, the only server of their name; the highest `sync_priority` first, then those that are
-/// synchronous already, then the furthest.
+/// streaming, not tagged away, the only server of their name. Members that could be promoted come
+/// first, then the highest `sync_priority`, then current synchronous standbys, then the smallest
+/// lag.
 pub(super) fn able(
     leader: &str,
     dynamic: &Dynamic,
@@ -25,8 +27,11 @@ pub(super) fn able(
         .collect();
     let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
     let answered = |sender: &Walsender| sender.answered_lsn(&sql.synchronous_commit);
-    let (sure, unsure): (Vec<_>, Vec<_>) =
+    let (sure, mut unsure): (Vec<_>, Vec<_>) =
         streaming.iter().filter(direct).partition(|(f, _)| says_it_streams(f));
+    // The row of a rebooted host can belong to its connection from before the reboot, which
+    // confirms nothing. Commits must not start to wait for such a row.
+    unsure.retain(|(_, sender)| is_synchronous(sender) || sender.flush_lsn >= sql.flush_lsn);
     // Its facts may be a second old: one that has just come back is waited for at once where no other is there.
     let able = if sure.is_empty() { unsure } else { sure };
     // One standby alone is compared with the leader itself.
@@ -40,13 +45,17 @@ pub(super) fn able(
         .filter_map(|(f, sender)| {
             let lag = best.since(answered(sender));
             let priority = Reverse(f.tags.sync_priority());
-            let not_yet = !["sync", "quorum"].contains(&sender.sync_state.as_str());
-            let order = (f.nofailover(), priority, not_yet, lag, f.name.clone());
+            let not_yet = !is_synchronous(sender);
+            let order = (!is_promotable(f), priority, not_yet, lag, f.name.clone());
             limit.is_none_or(|limit| lag <= limit).then_some(order)
         })
         .collect();
     able.sort();
     able.into_iter().map(|(never_leads, _, _, _, name)| (!never_leads, name)).collect()
+}
+
+fn is_synchronous(sender: &Walsender) -> bool {
+    ["sync", "quorum"].contains(&sender.sync_state.as_str())
 }
 
 /// The leader's stream to this member.
@@ -199,6 +208,46 @@ mod tests {
         let with_d = sql("on", vec![streams("b", 1_000, 1_000), streams("d", 1_000, 1_000)]);
         let found = names(&with_d, &[&behind("c"), &c, &member("d")]);
         assert_eq!(found, ["d"], "b is to stream from c, and c from d");
+    }
+
+    #[test]
+    fn member_that_cannot_be_promoted_ranks_last() {
+        let row = |name: &str, sync_state: &str| Walsender {
+            application_name: name.to_owned(),
+            state: String::from("streaming"),
+            sync_state: sync_state.to_owned(),
+            ..Walsender::default()
+        };
+        let replication = vec![row("b", "sync"), row("c", "async")];
+        let sql = SqlFacts { replication, ..SqlFacts::default() };
+        let tagged = |tags: serde_json::Value| Facts { tags: (&tags).into(), ..member("b") };
+        for b in [
+            tagged(serde_json::json!({"nofailover": true, "sync_priority": 9})),
+            tagged(serde_json::json!({"failover_priority": 0})),
+            Facts { watchdog_failed: true, ..member("b") },
+            Facts { disk_hangs: true, ..member("b") },
+            Facts { postmaster_hangs: true, ..member("b") },
+            Facts { pre_promote_failed: Some(String::new()), ..member("b") },
+            Facts { lacks_quorum: true, ..member("b") },
+            Facts { phase: Phase::Rebuilding, ..member("b") },
+        ] {
+            let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
+            assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");
+        }
+    }
+
+    #[test]
+    fn rebooted_member_with_stale_walsender_is_not_chosen() {
+        let stale = Walsender {
+            application_name: String::from("b"),
+            state: String::from("streaming"),
+            flush_lsn: Lsn(5),
+            ..Walsender::default()
+        };
+        let sql = SqlFacts { flush_lsn: Lsn(9), replication: vec![stale], ..SqlFacts::default() };
+        let own = SqlFacts { in_recovery: true, ..SqlFacts::default() };
+        let b = Facts { sql: Some(own), ..member("b") };
+        assert!(able("a", &Dynamic::default(), &sql, &[&b]).is_empty());
     }
 
     #[test]

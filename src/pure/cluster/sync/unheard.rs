@@ -2,13 +2,15 @@
 //!
 //! A daemon that has just come back hears the members one after the other, and may lead before it has heard all.
 //! PostgreSQL has waited for its standbys all the while: what the log says of one holds until that one says otherwise.
+//! If a standby stays silent for `ttl`, the situation replaces this substitute with an expired
+//! report.
 use crate::pure::cluster::facts::{DataDirectory, Facts};
 use crate::pure::cluster::state::{ClusterState, Sync};
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::state::PgState;
 
 /// The standbys of this leader that the log counts on and that are not among those `heard`, as the log knows them.
-pub(super) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
+pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
     let Some(sync) = cluster.sync.as_ref().filter(|sync| sync.leader == leader) else {
         return Vec::new();
     };

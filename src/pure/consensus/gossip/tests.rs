@@ -56,7 +56,7 @@ fn a_node_that_answers_is_connected_and_was_heard_lately() {
 #[test]
 fn old_facts_and_those_of_a_node_that_is_gone_mean_nothing() {
     let config = Some(serde_json::json!({"ttl": 30, "loop_wait": 5}));
-    for (config, bound) in [(None, 10_000), (config, 15_000)] {
+    for (config, bound) in [(None, 5_999), (config, 29_999)] {
         let example = Example::of(ClusterState { config, ..ClusterState::default() });
         let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
         gossip.receive(&example.at(1_000), &mut Outbox::default(), facts(2, 1).into());

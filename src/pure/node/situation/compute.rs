@@ -13,13 +13,18 @@ use crate::pure::cluster::facts::Facts;
 use crate::pure::cluster::rank::furthest;
 use crate::pure::cluster::schedule::is_stale;
 use crate::pure::cluster::state::{FailoverRequest, Purpose};
-use crate::pure::cluster::sync::{SyncStep, next_step, waits_for_nobody};
+use crate::pure::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
 use crate::pure::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
 use crate::pure::operation::RejoinRules;
 
 impl Situation {
     /// The situation that these sources describe.
     pub fn compute(s: Sources) -> Situation {
+        // Expired reports are replaced here, so that no rule below can use their contents.
+        let expired = expired_reports(&s);
+        let mut heard = s.heard.clone();
+        heard.extend(expired.iter().map(|(id, facts)| (*id, facts)));
+        let s = Sources { heard: &heard, ..s };
         let lease = lease_status(&s);
         let own = s.heard.get(&s.own).copied();
         let standby = standby_status(&s, own);
@@ -56,6 +61,20 @@ impl Situation {
             standby,
         }
     }
+}
+
+/// Returns what is still known about the silent members. This includes synchronous standbys that
+/// have not reported since this daemon started.
+fn expired_reports(s: &Sources) -> Vec<(RaftId, Facts)> {
+    if s.silent.is_empty() {
+        return Vec::new();
+    }
+    let heard: Vec<&Facts> = s.heard.values().copied().collect();
+    let logged = unheard(s.cluster.name_of(s.own).unwrap_or_default(), s.cluster, &heard);
+    let logged = logged.iter().map(|facts| (facts.raft_id, facts));
+    let known = s.heard.iter().map(|(id, facts)| (*id, *facts)).chain(logged);
+    let silent = known.filter(|(id, _)| *id != s.own && s.silent.contains(id));
+    silent.map(|(id, facts)| (id, facts.expired())).collect()
 }
 
 /// True in a pause whose end waits for the leader alone, which is there, and in one that does not keep the lease of

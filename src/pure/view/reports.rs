@@ -1,0 +1,129 @@
+//! Expiry of the reports ([`Facts`]) that members send about themselves.
+//!
+//! A host that loses power closes no connection, so the age of its last report is the only sign
+//! that it is gone. Every member reports at least once per [`POLL_MS_MAX`], and a report expires
+//! `ttl` after its arrival.
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Heard, View};
+use crate::pure::cluster::facts::Facts;
+use crate::pure::cluster::state::ClusterState;
+use crate::pure::cluster::{Millis, RaftId};
+use crate::pure::config::POLL_MS_MAX;
+
+impl Heard {
+    /// Returns true until the report expires.
+    pub(crate) fn is_current(&self, now: Millis, ttl_ms: Millis) -> bool {
+        now < self.heard_at.saturating_add(ttl_ms)
+    }
+}
+
+impl View {
+    /// Returns the members' reports as of `now`.
+    pub(crate) fn reports(&self, now: Millis, ttl_ms: Millis) -> Reports<'_> {
+        let deadline = self.lease.deadline.filter(|_| self.lease.held);
+        Reports::new(self.own_id, &self.facts, now, ttl_ms, deadline)
+    }
+}
+
+/// The members' reports at one instant. The node's own report never expires.
+#[derive(Clone, Copy)]
+pub(crate) struct Reports<'a> {
+    own: RaftId,
+    received: &'a BTreeMap<RaftId, Heard>,
+    /// The instant at which the age of a report is measured.
+    as_of: Millis,
+    ttl_ms: Millis,
+}
+
+impl<'a> Reports<'a> {
+    /// `lease_deadline` is the deadline of this node's lease, if it holds one.
+    ///
+    /// A primary that receives nothing sees all reports expire just before its lease does. If it
+    /// then removed its synchronous standbys, no member could succeed it. Reports therefore do not
+    /// age during the last report interval of the lease; a renewal lets them age again.
+    pub(crate) fn new(
+        own: RaftId,
+        received: &'a BTreeMap<RaftId, Heard>,
+        now: Millis,
+        ttl_ms: Millis,
+        lease_deadline: Option<Millis>,
+    ) -> Reports<'a> {
+        let as_of = lease_deadline.map_or(now, |at| now.min(at.saturating_sub(POLL_MS_MAX)));
+        Reports { own, received, as_of, ttl_ms }
+    }
+
+    /// Returns the member's report, or `None` if there is none or it has expired.
+    pub(crate) fn get(self, id: RaftId) -> Option<&'a Facts> {
+        let heard = self.received.get(&id)?;
+        (id == self.own || heard.is_current(self.as_of, self.ttl_ms)).then_some(&*heard.facts)
+    }
+
+    /// Returns the unexpired report of the member with this name.
+    pub(crate) fn named(self, name: &str) -> Option<&'a Facts> {
+        self.all().find(|facts| facts.name == name)
+    }
+
+    /// Returns all unexpired reports, including this node's.
+    pub(crate) fn all(self) -> impl Iterator<Item = &'a Facts> {
+        self.received.keys().filter_map(move |id| self.get(*id))
+    }
+
+    /// Returns the unexpired reports of the other members.
+    pub(crate) fn others(self) -> Vec<&'a Facts> {
+        self.received.keys().filter(|id| **id != self.own).filter_map(|id| self.get(*id)).collect()
+    }
+
+    /// Returns the other members that have no unexpired report.
+    pub(crate) fn absent(self, cluster: &ClusterState) -> BTreeSet<RaftId> {
+        let members = cluster.members.keys().copied();
+        members.filter(|id| *id != self.own && self.get(*id).is_none()).collect()
+    }
+
+    /// Returns the nodes that have been silent for `ttl`. For a member that has never reported,
+    /// the silence counts from `started_at`, the start of this daemon.
+    pub(crate) fn silent(self, cluster: &ClusterState, started_at: Option<Millis>) -> Vec<RaftId> {
+        let has_waited = started_at.is_some_and(|at| self.as_of >= at.saturating_add(self.ttl_ms));
+        let mut silent = if has_waited { self.absent(cluster) } else { BTreeSet::new() };
+        silent.extend(self.received.keys().filter(|id| self.get(**id).is_none()));
+        silent.into_iter().collect()
+    }
+
+    /// Returns the time at which the next report of another member expires unless it is renewed.
+    pub(crate) fn next_expiry(self) -> Option<Millis> {
+        let others = self.received.iter().filter(|(id, _)| **id != self.own);
+        let expiries = others.map(|(_, heard)| heard.heard_at.saturating_add(self.ttl_ms));
+        expiries.filter(|at| *at > self.as_of).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pure::cluster::state::Member;
+
+    /// Returns the silent members as node 1 sees them. Its daemon started at 1 s, nodes 1 and 2
+    /// last reported at 10 s, node 3 has never reported, and `ttl` is 5 s.
+    fn silent(now: Millis, lease_deadline: Option<Millis>) -> Vec<RaftId> {
+        let members = (1..=3).map(|id| (id, Member::default())).collect();
+        let cluster = ClusterState { members, ..ClusterState::default() };
+        let received = [1, 2].map(|id| (id, Heard { heard_at: 10_000, ..Heard::default() })).into();
+        Reports::new(1, &received, now, 5_000, lease_deadline).silent(&cluster, Some(1_000))
+    }
+
+    #[test]
+    fn report_of_another_member_expires_after_ttl() {
+        assert_eq!((silent(14_999, None), silent(15_000, None)), (vec![3], vec![2, 3]));
+    }
+
+    #[test]
+    fn member_without_report_is_silent_one_ttl_after_start() {
+        assert_eq!((silent(5_999, None), silent(6_000, None)), (vec![], vec![3]));
+    }
+
+    #[test]
+    fn report_does_not_expire_while_lease_is_running_out() {
+        assert_eq!(silent(15_100, Some(15_200)), [3]);
+        assert_eq!(silent(15_100, Some(19_000)), [2, 3]);
+    }
+}

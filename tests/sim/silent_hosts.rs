@@ -1,0 +1,116 @@
+//! Synchronous standbys that go silent, or that cannot be promoted for another reason.
+use serde_json::{Value, json};
+use surus::pure::cluster::state::Sync;
+use surus::sim::fault::{Fault, Target};
+use surus::sim::inject::inject;
+use surus::sim::plan::Plan;
+use surus::sim::world::World;
+
+use super::scenarios::run_until;
+
+const TTL_MS: u64 = 5_000;
+/// The time at which the cluster has settled and the first fault is injected.
+const START_MS: u64 = 20_000;
+const FOREVER_MS: u64 = 600_000;
+
+/// Returns a settled cluster in synchronous mode with these additional settings.
+fn cluster(nodes: usize, witnesses: usize, settings: &Value) -> World {
+    let mut plan = Plan::quiet(7, nodes);
+    (plan.witnesses, plan.silent_power_cuts, plan.heal_at) = (witnesses, true, FOREVER_MS);
+    plan.config = json!({"ttl": TTL_MS / 1000, "synchronous_mode": true});
+    for (key, value) in settings.as_object().expect("the settings are a map") {
+        plan.config[key] = value.clone();
+    }
+    plan.read_config();
+    let mut world = World::new(plan);
+    run_until(&mut world, START_MS);
+    world
+}
+
+/// Returns the synchronous standbys according to the primary's copy of the log.
+fn synchronous(world: &World) -> Vec<usize> {
+    let primary = &world.hosts[world.leader().expect("there is a primary")];
+    let cluster = primary.daemon.as_ref().expect("its daemon runs").core.cluster();
+    let Sync { sync_standby, .. } = cluster.sync.as_ref().expect("synchronous mode is on");
+    world.hosts.iter().filter(|host| sync_standby.contains(&host.name)).map(|it| it.at).collect()
+}
+
+/// Runs the cluster until `until` and returns the longest time without a commit, in ms.
+fn longest_stall(world: &mut World, until: u64) -> u64 {
+    let from = world.now();
+    run_until(world, until);
+    let commits = world.client.commits.iter().map(|commit| commit.at).filter(|at| *at > from);
+    let times: Vec<u64> = [from].into_iter().chain(commits).chain([until]).collect();
+    times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default()
+}
+
+fn power_off(world: &mut World, node: usize, ms: u64) {
+    inject(world, Fault::PowerCut { target: Target::Node(node), ms });
+}
+
+#[test]
+fn commits_resume_within_ttl_and_two_seconds_after_standby_power_loss() {
+    for (mode, count) in [(json!(true), 1), (json!(true), 2), (json!("quorum"), 2)] {
+        for strict in [false, true] {
+            let settings = json!({
+                "synchronous_mode": mode,
+                "synchronous_node_count": count,
+                "synchronous_mode_strict": strict,
+            });
+            let mut world = cluster(3, 0, &settings);
+            let standby = synchronous(&world)[0];
+            power_off(&mut world, standby, FOREVER_MS);
+            let stall = longest_stall(&mut world, START_MS + 2 * TTL_MS);
+            assert!((TTL_MS - 1_500..TTL_MS + 2_000).contains(&stall), "{settings}: {stall} ms");
+            let now = synchronous(&world);
+            assert!(now.len() == 1 && now != [standby], "{settings}: {now:?}");
+        }
+    }
+}
+
+#[test]
+fn standby_that_dies_while_primary_daemon_restarts_is_replaced() {
+    let mut world = cluster(5, 2, &json!({}));
+    let standby = synchronous(&world)[0];
+    power_off(&mut world, standby, FOREVER_MS);
+    inject(&mut world, Fault::KillDaemon { target: Target::Holder, back_ms: 100 });
+    let stall = longest_stall(&mut world, START_MS + 2 * TTL_MS);
+    assert!(stall < TTL_MS + 2_000, "{stall} ms");
+}
+
+#[test]
+fn standby_with_frozen_daemon_is_replaced_without_stalling_commits() {
+    for mode in [json!(true), json!("quorum")] {
+        let mut world = cluster(3, 0, &json!({"synchronous_mode": mode}));
+        let standby = synchronous(&world)[0];
+        inject(&mut world, Fault::Freeze { target: Target::Node(standby), ms: FOREVER_MS });
+        let stall = longest_stall(&mut world, START_MS + 2 * TTL_MS);
+        let now = synchronous(&world);
+        assert!(stall < 1_000 && now.len() == 1 && now != [standby], "{mode}: {stall} ms, {now:?}");
+    }
+}
+
+/// Its PostgreSQL still confirms commits, and strict mode has no alternative to it.
+#[test]
+fn last_standby_with_dead_daemon_stays_synchronous_in_strict_mode() {
+    let mut world = cluster(3, 1, &json!({"synchronous_mode_strict": true}));
+    let standby = synchronous(&world)[0];
+    inject(&mut world, Fault::KillDaemon { target: Target::Node(standby), back_ms: FOREVER_MS });
+    assert!(longest_stall(&mut world, START_MS + 2 * TTL_MS) < 1_000);
+    assert_eq!(synchronous(&world), [standby]);
+}
+
+/// The standby reaches only the primary, so it could not be granted the lease in a failover.
+#[test]
+fn standby_cut_off_from_majority_is_replaced() {
+    let mut world = cluster(5, 0, &json!({}));
+    let (primary, standby) = (world.leader().expect("there is one"), synchronous(&world)[0]);
+    for other in (0..5).filter(|node| ![primary, standby].contains(node)) {
+        world.network.cut(standby, other);
+        world.network.cut(other, standby);
+    }
+    run_until(&mut world, START_MS + 2 * TTL_MS);
+    power_off(&mut world, primary, FOREVER_MS);
+    run_until(&mut world, START_MS + 4 * TTL_MS);
+    assert!(world.leader().is_some(), "{}", world.standing());
+}
