@@ -888,7 +888,7 @@ HOST_FAULTS = [
     ("health", "a synchronous standby that is cut off is an asynchronous one", "src/pure/patroni/health.rs",
      "_ if [[!snapshot.fresh()]] => false,", "false"),
     ("health", "a replica whose replay stands still is not behind", "src/pure/patroni/health.rs",
-     "snapshot.sql().map(|sql| [[sql.replay_lsn.0]])", "sql.position().0"),
+     "snapshot.shared_position(sql, [[sql.replay_lsn]]).0", "sql.position()"),
     ("health", "a replica that does not stream is not behind", "src/pure/patroni/snapshot.rs",
      "{ received } else { [[self.leader_lsn().max(received)]] }", "received"),
     ("votes", "half of the voters are called a majority", "src/pure/patroni/members.rs",

@@ -10,7 +10,7 @@ use super::fence::end_soon;
 use super::node::flow_actor::FlowActor;
 use super::node::{
     NodeContext, callbacks, certificates, cycle, daily_snapshot, data_disk, disks, monitor,
-    new_clients, remote_monitor, requests, returned_data,
+    new_clients, remote_monitor, requests, returned_data, torn_record,
 };
 use super::operations::{guard, inspect, propose};
 use super::signals::Signals;
@@ -117,6 +117,7 @@ async fn live(built: Built) {
             tracing::warn!(%problem, "the first inspection failed");
         }
         monitor::poll(&context, 0).await;
+        actix::spawn(torn_record::keep_repairing(context.clone()));
         let on_end = Box::new(move |_| {
             ended.send(()).ok();
         });

@@ -78,6 +78,7 @@ mod stuck_disk;
 mod subscribed_slots;
 mod sync;
 mod timelines;
+mod torn_record;
 mod torture;
 mod upgrade;
 mod votes;

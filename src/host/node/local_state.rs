@@ -13,6 +13,7 @@ use crate::host::postgres::copy_report::CopyProgress;
 use crate::pure::cluster::Millis;
 use crate::pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
 use crate::pure::cluster::poll_sequence::PollSequence;
+use crate::pure::cluster::reception::Reception;
 use crate::pure::cluster::slots::Orphans;
 use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
 use crate::pure::cluster::state::CopyId;
@@ -107,6 +108,8 @@ pub struct Observed {
     pub beside: Option<(CopyId, Option<Beside>)>,
     /// The end of the WAL that a standby held when its recovery began; `None`: not looked for yet.
     pub held_wal: Option<HeldWal>,
+    /// Progress of a standby's WAL reception.
+    pub(crate) reception: Reception,
 }
 
 /// The end of the WAL that a standby held when its recovery began.

@@ -46,6 +46,7 @@ mod second_primary;
 mod server_facts;
 pub mod slots;
 pub mod source;
+pub(crate) mod torn_record;
 pub mod transitions;
 pub mod tried_methods;
 pub mod unarchived;

@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+use crate::host::clock;
 use crate::host::consensus::Word;
 use crate::host::node::{NodeContext, second_primary};
 use crate::host::postgres::processes::blocking;
 use crate::host::postgres::query::Monitor;
 use crate::host::postgres::refusal::Refusal;
 use crate::host::postgres::session::Session;
+use crate::pure::cluster::reception::shared_position;
 use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
 use crate::pure::config::POLL_MS_MAX;
 use crate::pure::consensus::io::Input;
@@ -77,6 +79,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
             held_wal::count(context, sql).await;
             sql.beside_on = second_primary::beside_on(context).await;
             sql.left = left(context, sql).await;
+            sql.reception_stalled = is_reception_stalled(context, sql);
             sql.names_are_ours = ours;
             sql.names_from_the_start = context.seen.borrow().server.knows_from_the_start(sql);
         }
@@ -90,6 +93,22 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     if fingerprint(context) != before {
         context.wake.cycle.notify_one();
     }
+}
+
+/// Compares a standby with its source: the leader, or the remote if this node leads a standby
+/// cluster.
+fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
+    let view = context.view();
+    let leader = view.cluster.lease.as_ref().filter(|lease| lease.holder != context.id);
+    let leader = leader.and_then(|lease| view.facts.get(&lease.holder)?.facts.sql.as_ref());
+    let mut seen = context.seen.borrow_mut();
+    let (position, source_end) = match leader {
+        Some(leader) => (shared_position(leader, sql, sql.position()), leader.position()),
+        None => (sql.position(), seen.remote.as_ref().map(|it| it.position).unwrap_or_default()),
+    };
+    let is_streaming = sql.streams_on(sql.timeline);
+    seen.server.reception.observe(clock::now(), is_streaming, position, source_end)
+        && sql.in_recovery
 }
 
 /// The switch at which the server's timeline left its parent; read once for each timeline and start, as another copy

@@ -185,6 +185,8 @@ pub fn facts(in_recovery: bool, timeline: u32) -> Vec<(&'static str, String)> {
         "receive_lsn",
         "replay_lsn",
         "recovery_pid",
+        "replay_conflict",
+        "apply_delay_ms",
         "replay_timestamp",
         "latest_end_lsn",
         "replication",

@@ -32,6 +32,7 @@ mod data_lock;
 pub mod disk;
 pub mod files;
 mod filling;
+mod fork;
 pub mod held;
 pub mod home_files;
 pub mod inhabitants;

@@ -22,7 +22,10 @@ const FACTS: &str = r#"
 PREPARE surus_facts AS
 WITH here AS (SELECT pg_catalog.pg_is_in_recovery() AS rec),
 receiver AS (
-    SELECT status, received_tli, latest_end_lsn FROM pg_catalog.pg_stat_wal_receiver LIMIT 1)
+    SELECT status, received_tli, latest_end_lsn FROM pg_catalog.pg_stat_wal_receiver LIMIT 1),
+startup AS (
+    SELECT pid, wait_event_type, wait_event FROM pg_catalog.pg_stat_activity
+    WHERE backend_type = 'startup' LIMIT 1)
 SELECT here.rec AS in_recovery,
     pg_catalog.current_setting('server_version_num') AS server_version,
     (SELECT system_identifier FROM pg_catalog.pg_control_system()) AS system_identifier,
@@ -41,8 +44,12 @@ SELECT here.rec AS in_recovery,
     CASE WHEN here.rec THEN NULL ELSE pg_catalog.pg_current_wal_flush_lsn() END AS flush_lsn,
     CASE WHEN here.rec THEN pg_catalog.pg_last_wal_receive_lsn() END AS receive_lsn,
     CASE WHEN here.rec THEN pg_catalog.pg_last_wal_replay_lsn() END AS replay_lsn,
-    CASE WHEN here.rec THEN (SELECT pid FROM pg_catalog.pg_stat_activity
-        WHERE backend_type = 'startup' LIMIT 1) END AS recovery_pid,
+    CASE WHEN here.rec THEN (SELECT pid FROM startup) END AS recovery_pid,
+    CASE WHEN here.rec THEN (SELECT wait_event_type IN ('Lock', 'BufferPin', 'Buffer')
+        OR wait_event LIKE 'RecoveryConflict%' FROM startup) END AS replay_conflict,
+    CASE WHEN here.rec THEN (SELECT (1000 * EXTRACT(epoch FROM
+            pg_catalog.current_setting('recovery_min_apply_delay')::interval))::bigint
+        FROM startup WHERE wait_event = 'RecoveryApplyDelay') END AS apply_delay_ms,
     CASE WHEN here.rec THEN pg_catalog.to_char(
         pg_catalog.pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC',
         'YYYY-MM-DD HH24:MI:SS.US') || '+00:00' END AS replay_timestamp,
@@ -159,6 +166,8 @@ fn facts(row: &SimpleQueryRow) -> Option<SqlFacts> {
         recovery_pid: text("recovery_pid").and_then(|pid| pid.parse().ok()).unwrap_or(0),
         replay_timestamp: text("replay_timestamp").map(str::to_owned),
         replay_paused: text("replay_paused")? == "t",
+        replay_conflict: text("replay_conflict") == Some("t"),
+        apply_delay_ms: text("apply_delay_ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
         replication_state: text("replication_state").map(str::to_owned),
         latest_end_lsn: lsn("latest_end_lsn"),
         replication: list(text("replication"), WalsenderRow::into)?,

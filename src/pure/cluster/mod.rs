@@ -23,6 +23,7 @@ pub mod poll_sequence;
 pub mod promotion;
 pub mod rank;
 pub mod received;
+pub(crate) mod reception;
 pub mod remote;
 pub mod removal;
 pub mod schedule;

@@ -60,6 +60,15 @@ pub struct SqlFacts {
     pub replay_timestamp: Option<String>,
     /// Replay of a standby is paused, by an operator or at a recovery target.
     pub replay_paused: bool,
+    /// Standby: replay is waiting for a query that conflicts with it. False from older versions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replay_conflict: bool,
+    /// Standby: `recovery_min_apply_delay` in ms while replay is waiting for it, otherwise 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub apply_delay_ms: u64,
+    /// Standby: it has streamed nothing for some time although its source is ahead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reception_stalled: bool,
     /// `streaming` or `in archive recovery`; `None` for a primary, and for a standby that does
     /// neither.
     pub replication_state: Option<String>,
@@ -93,6 +102,10 @@ pub struct SqlFacts {
     /// Beginning of the last checkpoint or restartpoint: no WAL before it is sure to be kept.
     #[serde(default)]
     pub redo_lsn: Lsn,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// In [`SqlFacts::beside_on`]: the node cannot read its note of such a timeline now.

@@ -115,13 +115,19 @@ fn replay(sql: &SqlFacts) -> Option<Finding> {
 }
 
 fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Finding> {
-    let alone = sql.in_recovery && sql.replication_state.is_none() && facts.phase.serves();
+    let is_stalled = sql.reception_stalled && !facts.tags.nostream();
+    let alone =
+        sql.in_recovery && (is_stalled || sql.replication_state.is_none() && facts.phase.serves());
+    let text = match is_stalled {
+        true => "it is not streaming WAL although its source is ahead",
+        false => "it receives no WAL",
+    };
     let remedy = format!(
         "its log says why, else PostgreSQL's own: a password, pg_hba, or WAL that is gone, which needs `surus ctl \
          reinit {} {}`",
         snapshot.config.scope, facts.name
     );
-    (alone && leader_runs(snapshot)).then(|| warning("no_wal", "it receives no WAL", remedy))
+    (alone && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
 }
 
 /// False while no member has anything to send: the replicas are not to blame then.

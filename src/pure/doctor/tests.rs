@@ -185,6 +185,44 @@ fn no_replica_is_blamed_while_the_leader_is_stopped() {
     assert!(!ids(&made).contains(&String::from("no_wal")));
 }
 
+#[test]
+fn stalled_reception_is_reported_in_any_replication_state() {
+    for state in ["in archive recovery", "streaming"] {
+        let mut made = made();
+        made.sql(3).replication_state = Some(state.into());
+        assert_eq!(found(&made), []);
+        made.sql(3).reception_stalled = true;
+        assert_eq!(ids(&made), ["no_wal"]);
+        made.facts(3).tags = serde_json::from_value(json!({"nostream": true})).expect("tags");
+        assert_eq!(found(&made), []);
+    }
+}
+
+/// The primary is 100 bytes past the switch point, and the standby holds much more of timeline 1.
+#[test]
+fn lag_excludes_wal_beyond_switch_point() {
+    use crate::pure::patroni::{cluster, health};
+    use crate::pure::postgres::history::Switch;
+    // Waiting for a torn record, reconnecting for it, and diverged.
+    for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]
+    {
+        let mut made = made();
+        (made.view.own_id, made.sql(1).timeline, made.sql(1).flush_lsn) = (3, 2, Lsn(200));
+        made.sql(1).left = Some(Switch { timeline: 1, at: Lsn(100) });
+        (made.view.cluster.status.timeline, made.view.cluster.status.optime) = (1, Lsn(900));
+        let sql = made.sql(3);
+        (sql.timeline, sql.replication_state) = (timeline, state.map(str::to_owned));
+        (sql.replay_lsn, sql.latest_end_lsn, sql.reception_stalled) =
+            (Lsn(replayed), Lsn(100), true);
+        let Made { view, local, dynamic, config, .. } = &made;
+        let snapshot = Snapshot { view, local, dynamic, config, now: NOW };
+        let row = &cluster::body(&snapshot)["members"][2];
+        assert_eq!([&row["lag"], &row["receive_lag"], &row["replay_lag"]], [&json!(100); 3]);
+        let code = |lag: &str| health::code(&snapshot, "/replica", &[("lag".into(), lag.into())]);
+        assert_eq!([code("99"), code("100")], [503, 200]);
+    }
+}
+
 /// After a change of the password in PostgreSQL alone.
 #[test]
 fn a_login_that_is_refused_is_mended_without_a_restart() {

@@ -11,7 +11,6 @@ use crate::pure::cluster::slots::logical::wanted;
 use crate::pure::cluster::slots::way::{is_fed_by_archive, way_to_the_leader};
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::state::{FailoverRequest, Member};
-use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::state::PgState;
 use crate::pure::postgres::version::{Feature, Version};
 use crate::pure::view::Heard;
@@ -87,7 +86,7 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&Heard>) -> Value {
     }
     remarks(&mut row, member, facts);
     if !leads {
-        positions(&mut row, snapshot.leader_lsn(), sql);
+        positions(&mut row, snapshot, sql);
     }
     Value::Object(row)
 }
@@ -140,7 +139,8 @@ pub fn state(facts: Option<&Facts>, writes: bool) -> String {
 }
 
 /// Position and lag (bytes) per kind; both are the text `unknown` where the position is.
-fn positions(row: &mut Map<String, Value>, leader: Lsn, sql: Option<&SqlFacts>) {
+fn positions(row: &mut Map<String, Value>, snapshot: &Snapshot, sql: Option<&SqlFacts>) {
+    let leader = snapshot.leader_lsn();
     let pairs = [
         ("receive_lag", "receive_lsn", sql.map(|sql| sql.receive_lsn)),
         ("replay_lag", "replay_lsn", sql.map(|sql| sql.replay_lsn)),
@@ -148,7 +148,8 @@ fn positions(row: &mut Map<String, Value>, leader: Lsn, sql: Option<&SqlFacts>) 
     ];
     for (lag, lsn, position) in pairs {
         let known = position.filter(|lsn| lsn.0 > 0);
-        let bytes = known.map_or("unknown".into(), |lsn| Value::from(leader.since(lsn)));
+        let shared = sql.zip(known).map(|(sql, lsn)| snapshot.shared_position(sql, lsn));
+        let bytes = shared.map_or("unknown".into(), |lsn| Value::from(leader.since(lsn)));
         row.insert(lag.into(), bytes);
         row.insert(lsn.into(), known.map_or("unknown".into(), |lsn| lsn.to_string().into()));
     }

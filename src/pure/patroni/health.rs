@@ -93,7 +93,7 @@ fn is_lagging(snapshot: &Snapshot, query: &Query) -> bool {
     let Some(lag_bytes_max) = parameter(query, "lag").and_then(quantity::bytes) else {
         return false;
     };
-    let replayed = snapshot.sql().map(|sql| sql.replay_lsn.0).unwrap_or_default();
+    let replayed = snapshot.sql().map_or(0, |sql| snapshot.shared_position(sql, sql.replay_lsn).0);
     i128::from(snapshot.leader_lsn_received().0) > i128::from(replayed) + i128::from(lag_bytes_max)
 }
 

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 use super::snapshot::Snapshot;
 use super::{Answer, arbiter, upgrade};
-use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::state::Member;
 use crate::pure::cluster::{Millis, RaftId};
 use crate::pure::config::HostPort;
@@ -41,9 +40,10 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
     let own = id == view.own_id;
     let peer = view.raft.peers.iter().find(|peer| peer.id == id);
     let log = if own { Some(view.raft.last_index) } else { peer.and_then(|peer| peer.matched) };
-    let position = heard.and_then(|h| h.facts.sql.as_ref()).map(SqlFacts::position);
+    let sql = heard.and_then(|h| h.facts.sql.as_ref());
     let leads = snapshot.leader() == Some(member.name.as_str());
-    let lag = position.filter(|_| !leads).map(|at| snapshot.leader_lsn().since(at));
+    let shared = sql.filter(|_| !leads).map(|sql| snapshot.shared_position(sql, sql.position()));
+    let lag = shared.map(|at| snapshot.leader_lsn().since(at));
     let heard_s = heard.map(|heard| snapshot.now.saturating_sub(heard.heard_at) / 1000);
     let log_write_us = heard.map(|heard| heard.facts.log_write_us_max).filter(|us| *us > 0);
     json!({

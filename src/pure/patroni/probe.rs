@@ -37,5 +37,6 @@ pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     let limit = limit.unwrap_or(snapshot.dynamic.maximum_lag_on_failover as i64);
     let written = parameter(query, "mode") == Some("write");
     let position = if written { sql.receive_lsn.max(sql.replay_lsn) } else { sql.replay_lsn };
+    let position = snapshot.shared_position(sql, position);
     i128::from(leader.0) - i128::from(position.0) <= i128::from(limit)
 }

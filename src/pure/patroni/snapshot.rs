@@ -3,6 +3,7 @@ use serde_json::{Map, Value};
 
 use super::output;
 use crate::pure::cluster::facts::Facts;
+use crate::pure::cluster::reception::shared_position;
 use crate::pure::cluster::slots::way::way_to_the_leader;
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::state::{Member, Purpose};
@@ -133,8 +134,20 @@ impl<'a> Snapshot<'a> {
         let cluster = &self.view.cluster;
         let told = cluster.leader().and_then(|name| cluster.member_named(name));
         let heard = told.and_then(|(id, _)| self.view.facts.get(&id));
-        let position = heard.and_then(|heard| answering(&heard.facts)).map(SqlFacts::position);
-        cluster.status.optime.max(position.unwrap_or_default())
+        match heard.and_then(|heard| answering(&heard.facts)) {
+            // The previous leader's recorded position may lie beyond the switch point.
+            Some(sql) if sql.left.is_some_and(|left| cluster.status.timeline <= left.timeline) => {
+                sql.position()
+            }
+            sql => cluster.status.optime.max(sql.map(SqlFacts::position).unwrap_or_default()),
+        }
+    }
+
+    /// Returns the part of `position`, a position of `standby`, that counts towards its lag.
+    pub(crate) fn shared_position(&self, standby: &SqlFacts, position: Lsn) -> Lsn {
+        let lease = self.view.cluster.lease.as_ref();
+        let leader = lease.and_then(|lease| answering(&self.view.facts.get(&lease.holder)?.facts));
+        leader.map_or(position, |leader| shared_position(leader, standby, position))
     }
 
     /// The leader's position to compare this replica's own with. While it streams, it is the one of the same answer
@@ -143,7 +156,8 @@ impl<'a> Snapshot<'a> {
     pub fn leader_lsn_received(&self) -> Lsn {
         let received = self.sql().map(|sql| sql.latest_end_lsn).unwrap_or_default();
         let state = self.sql().and_then(|sql| sql.replication_state.as_deref());
-        let streams = state == Some("streaming") && received > Lsn(0);
+        let is_stalled = self.sql().is_some_and(|sql| sql.reception_stalled);
+        let streams = state == Some("streaming") && received > Lsn(0) && !is_stalled;
         let received = Lsn(received.0.saturating_add(if streams { self.lag_above() } else { 0 }));
         if streams || !self.fresh() { received } else { self.leader_lsn().max(received) }
     }
@@ -153,9 +167,9 @@ impl<'a> Snapshot<'a> {
         let way = way_to_the_leader(&self.view.cluster, self.view.own_id);
         let above = way.iter().skip(1).filter_map(|member| self.heard(self.id_of(&member.name)?));
         let lag = |sql: &SqlFacts| {
-            let streams = sql.replication_state.as_deref() == Some("streaming");
+            let streams = sql.streams_on(sql.timeline) && !sql.reception_stalled;
             let end = if streams { sql.latest_end_lsn } else { self.leader_lsn() };
-            end.since(sql.position())
+            end.since(self.shared_position(sql, sql.position()))
         };
         // One that was promoted by hand is followed by none.
         let replicas =

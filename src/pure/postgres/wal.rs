@@ -61,6 +61,16 @@ impl Segment {
 const PAGE_BYTES: u64 = 8192;
 const PAGE_HEADER_BYTES: u64 = 24;
 
+/// Returns the offset within its segment of the record that follows `end`, the end of another
+/// record. At a page boundary, the record begins after the page header.
+pub(crate) fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
+    match end.0 % segment_bytes {
+        0 => HEAD_BYTES as u64,
+        offset if offset.is_multiple_of(PAGE_BYTES) => offset + PAGE_HEADER_BYTES,
+        offset => offset,
+    }
+}
+
 /// The end of the record that a line of pg_waldump shows, and whether it is a commit; `None`: the line shows none.
 pub fn record(line: &str) -> Option<(Lsn, bool)> {
     let field = |name: &str| line.split_once(name).and_then(|(_, rest)| rest.split_once(','));
