@@ -443,7 +443,7 @@ SABOTAGES = [
         ("src/pure/cluster/received.rs", "(counts && sql.has_received(timeline, end))",
          "(counts && sql.has_received(timeline, Lsn(end.0.min(1))))")]),
     ("a leader stops for a candidate that does not follow", "switchover", "I-SW", [
-        (FLOW + "switchover.rs", "Activity::AwaitFollowed => self.await_received(self.checkpoint.as_ref()),",
+        (FLOW + "switchover.rs", "Activity::AwaitFollowed => self.await_ready(),",
          "Activity::AwaitFollowed => Operation::Checkpoint,")]),
     ("writers wait for long for what a candidate lacks", "switchover", "I-SW", [
         (FLOW + "switchover.rs", "Delay::AwaitTimeout => 5_000,", "Delay::AwaitTimeout => 30_000,")]),

@@ -171,6 +171,14 @@ pub enum Operation {
     GiveUpVote,
     /// Run another flow to its end.
     Run(FlowInput),
+    /// Wait until the candidate of a switchover can take over quickly, and report its name. Fails
+    /// if waiting cannot help. Unbounded: the flow's delay ends it.
+    AwaitReady {
+        /// Name of the preferred member; `None`: any.
+        member: Option<String>,
+        /// Timeline and position of the checkpoint before the stop; `None`: the checkpoint failed.
+        checkpoint: Option<(u32, Lsn)>,
+    },
 }
 
 /// The role in which PostgreSQL is started.

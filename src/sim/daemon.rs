@@ -5,6 +5,7 @@ use super::basis::Rest;
 use crate::pure::chart::Name;
 use crate::pure::cluster::Millis;
 use crate::pure::cluster::facts::Facts;
+use crate::pure::cluster::readiness::CandidateWait;
 use crate::pure::cluster::slots::Orphans;
 use crate::pure::cluster::slots::restarts::Restarts;
 use crate::pure::consensus::Consensus;
@@ -35,13 +36,16 @@ pub struct Work {
     pub ticket: Option<u64>,
     /// The postmaster on which it acts; `None` before it has begun to.
     pub generation: Option<u64>,
+    /// The state of a wait for the candidate of a switchover.
+    pub(crate) candidate_wait: CandidateWait,
 }
 
 impl Work {
     /// An operation that has just begun.
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
         let (polls, hangs_until, ticket, generation) = (0, 0, None, None);
-        Work { token, visit, operation, polls, hangs_until, ticket, generation }
+        let candidate_wait = CandidateWait::default();
+        Work { token, visit, operation, polls, hangs_until, ticket, generation, candidate_wait }
     }
 }
 

@@ -356,6 +356,7 @@ const ORDER: &[(&str, &[&str], &str)] = &[
     ("replica_build", &["verify_copy"], "start_postgres"),
     ("replica_build", &["watch_replay"], "streaming"),
     ("restart", &["arm_guard"], "start_postgres"),
+    ("switchover", &["await_followed"], "stop_postgres"),
     ("switchover", &["await_received"], "release_lease"),
     ("switchover", &["disarm_guard"], "release_lease"),
     ("switchover", &["stop_postgres"], "disarm_guard"),

@@ -12,6 +12,8 @@ pub struct Remarks {
     dropped: Option<(String, Millis)>,
     /// The upstream for which this standby would have to be rewound, and why; `None`: it can follow.
     upstream: Option<String>,
+    /// The reason why the current switchover is waiting for its candidate.
+    pub(crate) switchover_obstacle: String,
 }
 
 impl Remarks {

@@ -13,6 +13,7 @@ use crate::pure::flow::cluster_init::{self, ClusterInit};
 use crate::pure::flow::node::{Node, State};
 use crate::pure::flow::replica_build::{self, ReplicaBuild};
 use crate::pure::flow::standby_leader::{self, StandbyLeader};
+use crate::pure::flow::switchover::{self, Switchover};
 use crate::pure::machine::Flow;
 use crate::pure::node::requests;
 use crate::pure::node::status::{self, why_blocked};
@@ -22,6 +23,9 @@ use crate::pure::postgres::state::PgState;
 pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
         return node_moved(context, from, to, cause);
+    }
+    if flow == Switchover::ID {
+        return switchover_moved(context, from, to);
     }
     let follows = standby_leader::State::from_text(to).filter(|_| flow == StandbyLeader::ID);
     if follows == Some(standby_leader::State::RejectingSwitchover) {
@@ -92,6 +96,25 @@ fn node_moved(context: &NodeContext, from: &str, to: &str, cause: &str) {
         context.warn_once(&why_blocked(&context.seen_data(), cluster.cluster.system_identifier()));
     }
     context.wake.poll.notify_one();
+}
+
+/// Reports why a switchover was cancelled while it waited for its candidate.
+fn switchover_moved(context: &NodeContext, from: &str, to: &str) {
+    use switchover::State::{AwaitingCandidate, Clearing};
+    let [from, to] = [from, to].map(switchover::State::from_text);
+    if from != Some(AwaitingCandidate) {
+        return;
+    }
+    let reason = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
+    if to != Some(Clearing) {
+        return;
+    }
+    tracing::warn!("switchover cancelled, the primary was not stopped: {reason}");
+    let view = context.view();
+    if let Some(at) = view.cluster.failover.as_ref().and_then(|it| it.scheduled_at.as_ref()) {
+        let why = format!("found no ready candidate ({reason})");
+        context.seen.borrow_mut().remarks.drops("switchover", at, &why, clock::now());
+    }
 }
 
 /// Logs and shows why the flow `node` waits before it tries again.
@@ -269,6 +292,20 @@ mod tests {
         node.see(|view| view.cluster.pause = None);
         moved(&node.context, StandbyLeader::ID, "streaming", "rejecting_switchover", "");
         assert!(node.context.facts(0).remarks[0].contains("found no member"));
+    }
+
+    #[actix::test]
+    async fn cancelled_scheduled_switchover_is_shown_with_reason() {
+        let node = MadeUp::new("");
+        let request = FailoverRequest { scheduled_at: Some("23:30".into()), ..Default::default() };
+        node.see(|view| view.cluster.failover = Some(request));
+        let remarks = |to: &str| {
+            node.context.seen.borrow_mut().remarks.switchover_obstacle = "replay is paused".into();
+            moved(&node.context, Switchover::ID, "awaiting_candidate", to, "");
+            node.context.facts(0).remarks.concat()
+        };
+        assert_eq!(remarks("stopping"), "");
+        assert!(remarks("clearing").contains("found no ready candidate (replay is paused)"));
     }
 
     /// It would be done again after its end, and again.

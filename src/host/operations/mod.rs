@@ -82,6 +82,9 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
         Op::AwaitReceived { member, timeline, lsn } => {
             propose::await_received(node, member.as_deref(), (timeline, lsn)).await
         }
+        Op::AwaitReady { member, checkpoint } => {
+            propose::await_ready(node, member.as_deref(), checkpoint).await
+        }
         Op::Run(_) => Err("a flow is run by its actor".into()),
     }
 }

@@ -8,6 +8,7 @@ use crate::host::clock;
 use crate::host::consensus::{GiveUpVote, Propose};
 use crate::host::node::NodeContext;
 use crate::pure::cluster::command::{Command, Outcome};
+use crate::pure::cluster::readiness::{CandidateWait, Readiness};
 use crate::pure::cluster::{RaftId, received};
 use crate::pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use crate::pure::operation::Report;
@@ -69,6 +70,43 @@ pub async fn await_received(
             context.feed_consensus(Input::AskMember { id });
         }
         context.until_view_changes(STEP).await;
+    }
+}
+
+/// Waits until the candidate of a switchover can take over quickly. The reason for the wait is kept
+/// for the log, because the flow's delay may cancel this operation.
+///
+/// # Errors
+/// The reason why waiting cannot help.
+pub(crate) async fn await_ready(
+    context: &Rc<NodeContext>,
+    member: Option<&str>,
+    checkpoint: Option<(u32, Lsn)>,
+) -> Result<Report, Problem> {
+    let end = checkpoint.map(|(timeline, lsn)| (timeline, Lsn(lsn.0 + 1)));
+    let note = |reason: String| context.seen.borrow_mut().remarks.switchover_obstacle = reason;
+    let mut wait = CandidateWait::default();
+    loop {
+        let view = context.view();
+        let reports = context.reports(&view);
+        let heard = |id: &RaftId| reports.get(*id);
+        match wait.check(clock::now(), &view.cluster, heard, member, end) {
+            Readiness::Ready(by) => return Ok(Report::Received { by }),
+            Readiness::Waiting(reason) => note(reason),
+            Readiness::Refused(problem) => {
+                note(problem.to_string());
+                return Err(problem);
+            }
+        }
+        for id in received::awaited(&view.cluster, member) {
+            context.feed_consensus(Input::AskMember { id });
+        }
+        if wait.is_first_round() {
+            context.until_view_changes(STEP).await;
+        } else {
+            // Each answer changes the view, and a standby that is catching up needs its CPU.
+            tokio::time::sleep(STEP).await;
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use super::snapshot;
 use crate::host::clock;
 use crate::host::request::Handle;
 use crate::pure::cluster::command::{Command, Outcome};
+use crate::pure::config::POLL_MS_MAX;
 use crate::pure::patroni::Answer;
 use crate::pure::patroni::switchover::{self, Accepted, Action};
 use crate::pure::problem::Problem;
@@ -53,7 +54,10 @@ async fn judged(
     action: Action,
     body: &Map<String, Value>,
 ) -> Result<Accepted, Answer> {
-    let deadline = Instant::now() + KNOWN_AFTER;
+    // The operator may just have resumed replay, which only the standby's next report shows.
+    let awaits_report = switchover::has_permanent_obstacle(&handle.view.borrow());
+    let report = Duration::from_millis(if awaits_report { POLL_MS_MAX } else { 0 });
+    let deadline = Instant::now() + KNOWN_AFTER + report;
     let mut views = handle.view.clone();
     loop {
         views.mark_unchanged();

@@ -22,6 +22,7 @@ pub mod phases;
 pub mod poll_sequence;
 pub mod promotion;
 pub mod rank;
+pub(crate) mod readiness;
 pub mod received;
 pub(crate) mod reception;
 pub mod remote;

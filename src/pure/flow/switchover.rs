@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::pure::chart::Implementation;
 use crate::pure::cluster::Millis;
 use crate::pure::cluster::command::Command;
+use crate::pure::cluster::readiness;
 use crate::pure::cluster::state::Status;
 use crate::pure::machine::{Flow, FollowsSituation, Input};
 use crate::pure::operation::{Operation, Report, StopMode};
@@ -82,7 +83,7 @@ impl Flow for Switchover {
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Fast },
             Activity::StopPostgresAtOnce => Operation::StopPostgres { mode: StopMode::Immediate },
             Activity::DisarmGuard => Operation::DisarmGuard,
-            Activity::AwaitFollowed => self.await_received(self.checkpoint.as_ref()),
+            Activity::AwaitFollowed => self.await_ready(),
             Activity::AwaitReceived => self.await_received(self.shutdown.as_ref()),
             Activity::ReleaseLease => Operation::Propose {
                 command: Command::Release {
@@ -102,7 +103,7 @@ impl Flow for Switchover {
             Delay::CheckpointTimeout => 120_000,
             Delay::StopTimeout => (self.stop_ms + 15_000).max(60_000),
             Delay::AwaitTimeout => 5_000,
-            Delay::FollowTimeout => 10_000,
+            Delay::FollowTimeout => readiness::WAIT_MS,
             Delay::ProposeTimeout => 10_000,
         }
     }
@@ -114,6 +115,11 @@ impl Switchover {
     /// Of this lease, from its beginning.
     pub fn new(epoch: u64, candidate: Option<String>) -> Switchover {
         Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0 }
+    }
+
+    fn await_ready(&self) -> Operation {
+        let checkpoint = self.checkpoint.as_ref().map(|at| (at.timeline, at.optime));
+        Operation::AwaitReady { member: self.candidate.clone(), checkpoint }
     }
 
     fn await_received(&self, at: Option<&Status>) -> Operation {
@@ -165,10 +171,22 @@ mod tests {
     fn a_candidate_has_to_hold_the_end_of_the_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });
         let ended = Switchover { checkpoint: at(5), shutdown: at(7), ..Switchover::new(3, None) };
-        for (activity, end) in [(Activity::AwaitFollowed, 5), (Activity::AwaitReceived, 7)] {
-            let awaited = Operation::AwaitReceived { member: None, timeline: 2, lsn: Lsn(end) };
-            assert_eq!(ended.operation(activity), awaited);
-        }
+        let ready = Operation::AwaitReady { member: None, checkpoint: Some((2, Lsn(5))) };
+        assert_eq!(ended.operation(Activity::AwaitFollowed), ready);
+        let received = Operation::AwaitReceived { member: None, timeline: 2, lsn: Lsn(7) };
+        assert_eq!(ended.operation(Activity::AwaitReceived), received);
+    }
+
+    #[test]
+    fn primary_stops_only_for_ready_member_even_if_checkpoint_fails() {
+        let mut machine = at("checkpointing");
+        let visit = machine.visit();
+        machine.handle(Input::Failed { visit, problem: "too many clients".into() });
+        assert_eq!(machine.state(), State::AwaitingCandidate);
+        let (visit, report) = (machine.visit(), Report::Received { by: String::from("c") });
+        machine.handle(Input::Done { visit, report });
+        assert_eq!(machine.state(), State::Stopping);
+        assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
     }
 
     /// In a pause the arbiter chooses no leader by itself: who has received everything is named.

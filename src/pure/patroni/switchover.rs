@@ -10,10 +10,12 @@ use crate::pure::config::SynchronousMode;
 use crate::pure::config::scalar::parse_bool;
 use crate::pure::problem::{Problem, problem};
 
+mod candidates;
 mod consumers;
 mod outcome;
 mod replacement;
 
+pub(crate) use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, patience_s, unknown};
 
 /// The endpoint that was called; a failover that names the leader becomes a switchover.
@@ -218,7 +220,9 @@ fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> R
     let named = |name: &&str| candidate.is_none_or(|wanted| wanted == *name);
     let named: Vec<&str> = others.into_iter().filter(named).collect();
     match why_none_may_lead(snapshot, request, &named) {
-        None => Ok(()),
+        None => {
+            candidates::refusal(snapshot, request).map_or(Ok(()), |why| Err(refused(action, &why)))
+        }
         Some(Ineligible::Lags { lag_bytes, .. }) if candidate.is_some() => {
             Err(problem!("candidate lags {lag_bytes} bytes"))
         }

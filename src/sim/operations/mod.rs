@@ -156,6 +156,9 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::AwaitReceived { member, timeline, lsn } => {
             propose::await_received(host, member.as_deref(), (timeline, lsn))
         }
+        Operation::AwaitReady { member, checkpoint } => {
+            propose::await_ready(host, work, (member.as_deref(), checkpoint), ctx)
+        }
         Operation::SetSynchronousStandbyNames { value } => sync::set_names(world, at, work, &value),
         Operation::LeaveSynchronousSet => sync::leave_set(host, ctx),
         Operation::Run(_) => Again(1000), // the frame runs it

@@ -2,6 +2,7 @@
 //! the flow by the ticket.
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::command::Command;
+use crate::pure::cluster::readiness::Readiness;
 use crate::pure::cluster::received::receiver;
 use crate::pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use crate::pure::operation::Report;
@@ -34,6 +35,23 @@ pub fn give_up_vote(host: &Host, work: &mut Work, ctx: &mut Context) -> Progress
         ctx.for_daemon(host.at, 0, DaemonEvent::Input(input));
     }
     Again(60_000)
+}
+
+pub fn await_ready(
+    host: &Host,
+    work: &mut Work,
+    (member, checkpoint): (Option<&str>, Option<(u32, Lsn)>),
+    ctx: &Context,
+) -> Progress {
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
+    let (now, cluster) = (host.local(ctx), daemon.core.cluster());
+    let reports = daemon.core.reports(now);
+    let heard = |id: &RaftId| reports.get(*id);
+    match work.candidate_wait.check(now, cluster, heard, member, checkpoint) {
+        Readiness::Ready(by) => Done(Report::Received { by }),
+        Readiness::Waiting(_) => Again(100),
+        Readiness::Refused(problem) => Progress::Failed(problem),
+    }
 }
 
 pub fn await_received(host: &Host, member: Option<&str>, end: (u32, Lsn)) -> Progress {

@@ -205,7 +205,8 @@ fn the_outcome_is_read_from_the_cluster() {
     assert_eq!(after(Some(2), false), Some(good));
     let other = Answer::new(200, "Switched over to \"pg2\" instead of \"pg1\"");
     assert_eq!(after(Some(3), true), Some(other));
-    assert_eq!(after(Some(1), true), Some(Answer::new(503, "Switchover failed")));
+    let why = "pg1 cannot take over quickly: it does not report a running standby";
+    assert_eq!(after(Some(1), true), Some(Answer::new(503, format!("Switchover failed: {why}"))));
     view.facts.get_mut(&2).expect("pg1 was heard").facts.sql = None;
     view.cluster.lease.as_mut().expect("a lease").holder = 2;
     let promoting = outcome(&view, &accepted, Some("pg0"), true);

@@ -1,5 +1,5 @@
 //! The outcome of an accepted request, for the caller that waits for it.
-use super::{Accepted, Action};
+use super::{Accepted, Action, candidates};
 use crate::pure::patroni::Answer;
 use crate::pure::view::View;
 
@@ -31,7 +31,10 @@ pub fn outcome(
             }
             _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"")),
         }),
-        Some(_) if settled => Some(Answer::new(503, format!("{noun} failed"))),
+        Some(_) if settled => Some(match candidates::cancellation(view, &accepted.request) {
+            Some(reason) => Answer::new(503, format!("{noun} failed: {reason}")),
+            None => Answer::new(503, format!("{noun} failed")),
+        }),
         _ => None,
     }
 }
