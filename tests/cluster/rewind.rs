@@ -100,6 +100,7 @@ fn what_a_new_leader_lacks_is_reported() {
     wait_until("a report by the data", 60, counted);
     cluster.wait_settled(60);
     assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
+    assert_eq!(cluster.nodes[old].said("could not calculate the disk space"), 0);
     wait_until("the bytes in the metrics", 30, || {
         let metrics = http::get(&cluster.nodes[old].rest(), "/metrics").unwrap_or_default().1;
         let lost = metrics.lines().find(|line| line.starts_with("surus_lost_wal_bytes_total{"));

@@ -4,12 +4,14 @@ use std::rc::Rc;
 use crate::host::node::{NodeContext, source, unarchived};
 use crate::host::postgres::Server;
 use crate::host::postgres::old_wal::wal_of;
+use crate::host::postgres::refusal::{Refusal, sqlstate};
+use crate::host::postgres::rewind_space::source_files;
 use crate::host::postgres::room::size_of;
 use crate::pure::cluster::facts::Phase;
 use crate::pure::cluster::loss::parted;
-use crate::pure::operation::Source;
+use crate::pure::operation::{Source, WipePermission};
 use crate::pure::postgres::history::Lineage;
-use crate::pure::problem::Problem;
+use crate::pure::problem::{Problem, problem};
 
 /// Checks the room for a copy of this source. Present data that is removed for it counts as free.
 ///
@@ -20,17 +22,36 @@ pub async fn for_copy(
     server: &Server,
     source: Option<&Source>,
 ) -> Result<(), Problem> {
-    let found = server.inspect().await?;
-    let rewound = found.unfinished.as_deref() == Some("rewind");
-    let failed_bootstrap =
-        server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping());
-    // They are moved aside, and keep their room.
-    let stays = rewound || failed_bootstrap || server.holds_other_data()?;
-    server.has_room(size(context, source).await, !stays).await
+    // Data that is moved aside keeps its disk space.
+    let stays = must_preserve(context, server)?;
+    let checked = server.has_room(size(context, source).await, !stays).await;
+    checked.map_err(|problem| match stays {
+        true => problem!(
+            "{problem}; the present content of the data directory is preserved and needs its disk \
+             space, unless you discard it with `surus ctl reinit --force`"
+        ),
+        false => problem,
+    })
 }
 
-/// Checks the room for pg_rewind while a node rejoins: a run that fails half-way costs the whole
-/// copy.
+/// Returns true if a new copy must not replace the content of the data directory, which is then
+/// moved aside (promise P4). That content is the result of a failed pg_rewind, a restored backup, a
+/// cluster that the operator put there, or the rest of an interrupted move.
+pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+    if server.is_partly_moved()? {
+        return Ok(true);
+    }
+    let permission = context.flows.borrow().running_build().map(|(_, it)| it.permission.clone());
+    if matches!(permission, Some(WipePermission::Operator { .. })) {
+        return Ok(false);
+    }
+    Ok(server.unfinished()?.as_deref() == Some("rewind")
+        || server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping())
+        || server.holds_other_data()?)
+}
+
+/// Checks that a rejoining node has the minimum of free disk space for pg_rewind. The exact
+/// requirement is checked immediately before pg_rewind runs.
 ///
 /// # Errors
 /// The room does not suffice; the sentence names what may be removed.
@@ -55,12 +76,63 @@ pub async fn for_wal(
     if context.seen.borrow().phase() != Phase::Rejoining {
         return Ok(());
     }
+    let theirs = wal_of(&source::superuser_at(&context.postgresql()?, source)).await;
+    free_wal_space(context, server, lineage, theirs).await
+}
+
+/// Removes WAL that is no longer needed if `wanted` bytes do not fit on the file system of pg_wal.
+async fn free_wal_space(
+    context: &NodeContext,
+    server: &Server,
+    lineage: &Lineage,
+    wanted: u64,
+) -> Result<(), Problem> {
     let timeline = server.control().await?.position().0;
     let ours = server.own_history(timeline)?;
     let Some(left) = parted(timeline, ours.as_deref(), lineage, false) else { return Ok(()) };
-    let theirs = wal_of(&source::superuser_at(&context.postgresql()?, source)).await;
     let waiting = unarchived::without_note(context, server).await?;
-    server.make_room_for_wal(theirs, left.at, waiting).await
+    server.make_room_for_wal(wanted, left.at, waiting).await
+}
+
+/// Checks that everything pg_rewind will copy from `source` fits on its file system. A pg_rewind
+/// that runs out of space leaves an unusable data directory.
+pub(crate) async fn for_rewind_from(
+    context: &NodeContext,
+    server: &Server,
+    (source, lineage): (&Source, &Lineage),
+) -> Result<(), Problem> {
+    let listed = match source::rewind_session(&context.postgresql()?, source).await {
+        Ok(session) => source_files(&session).await.map_err(classify),
+        Err(refusal) => Err(refusal),
+    };
+    let files = match listed {
+        Ok(files) => files,
+        Err(refusal) if refusal.is_transient() => return Err(refusal.into()),
+        // pg_rewind needs the same login and functions, and fails before its first change without
+        // them. Waiting would prevent the new copy that follows such a failure.
+        Err(refusal) => {
+            let problem = Problem::from(refusal);
+            tracing::warn!(%problem, "could not calculate the disk space that pg_rewind needs");
+            return Ok(());
+        }
+    };
+    let mut growth = server.rewind_growth(files.clone()).await?;
+    if let Some(wanted) = growth.iter().find(|one| one.holds_wal).map(|one| one.bytes) {
+        free_wal_space(context, server, lineage, wanted).await?;
+        // pg_rewind copies a removed segment again if the source still has it.
+        growth = server.rewind_growth(files).await?;
+    }
+    server.check_growth(growth).await
+}
+
+/// Separates errors that the source will report again from a lost connection (SQLSTATE class 08 or
+/// none), a cancelled statement or a shutdown (class 57).
+fn classify(problem: Problem) -> Refusal {
+    let text = problem.to_string();
+    match sqlstate(&text).is_none_or(|code| code.starts_with("08") || code.starts_with("57")) {
+        true => Refusal::Failed(problem),
+        false => Refusal::Denied(problem),
+    }
 }
 
 /// Checks the room for a new copy beside the data that is about to be moved aside.

@@ -67,10 +67,15 @@ fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
 /// The reason for which pg_rewind would get no connection to the source for now: it is gone, or full. A login that it
 /// refuses for good is none.
 pub async fn transient_refusal(own: &Postgresql, source: &Source) -> Option<Problem> {
+    let opened = rewind_session(own, source).await;
+    opened.err().filter(Refusal::is_transient).map(Problem::from)
+}
+
+/// Connects to the source as the user that pg_rewind uses.
+pub(super) async fn rewind_session(own: &Postgresql, source: &Source) -> Result<Session, Refusal> {
     let user = own.rewind.as_ref().unwrap_or(&own.superuser);
     let login = login_at(own, user, source);
-    let opened = Session::open_within(&login, "Surus rewind", LOGIN_MAX).await;
-    opened.err().filter(Refusal::is_transient).map(Problem::from)
+    Session::open_within(&login, "Surus rewind", LOGIN_MAX).await
 }
 
 #[cfg(test)]

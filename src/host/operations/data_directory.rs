@@ -68,6 +68,8 @@ pub async fn clear(
             must_have_its_disk(&server).await?;
         }
     }
+    // The hand-over already changes pg_wal.
+    server.ensure_exclusive().await?;
     let may_go = || must_be_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_go).await?;
     unarchived::hand_over_all(context, &server, may_go).await?;
@@ -165,6 +167,7 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
     if suffix == "diverged" {
         room::beside(context, &server).await?;
     }
+    server.ensure_exclusive().await?;
     let handed = unarchived::hand_over(context, &server, unarchived::HAND_OVER_MAX).await;
     let aside = server.move_aside(suffix).await?;
     if let Err(problem) = handed {

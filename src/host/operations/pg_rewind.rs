@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::rewind::namesake;
+use super::rewind::{ensure_loss_reported, namesake};
 use crate::host::node::{NodeContext, config_files, room, source, unarchived};
 use crate::host::postgres::Server;
 use crate::host::postgres::program::Program;
@@ -77,7 +77,16 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
     if let Err(failure) = server.rewind_by(program, RESTORE_MAX).await {
         let gone = source::transient_refusal(&own, &source).await;
         return match server.inspect().await.map(|found| found.unfinished.is_none()) {
-            Ok(is_whole) => gone.filter(|_| is_whole).map(|gone| later(&gone)).ok_or(failure),
+            Ok(true) => gone.map(|gone| later(&gone)).ok_or(failure),
+            Ok(false) => {
+                tracing::error!(
+                    %failure,
+                    "pg_rewind failed and left the data directory unusable; the node needs a new \
+                     copy; the directory is moved aside first, unless a remove_data_directory_on_* \
+                     setting or `surus ctl reinit` permits its removal"
+                );
+                Err(failure)
+            }
             // Whatever keeps this host from looking at them may have kept it from rewinding them.
             Err(problem) => Ok(later(&problem)),
         };
@@ -116,6 +125,8 @@ async fn prepare(
     if found.is_some() {
         return Ok(found);
     }
+    ensure_loss_reported(context, server, (source, &lineage)).await?;
+    server.ensure_exclusive().await?;
     unarchived::hand_over(context, server, unarchived::HAND_OVER_MAX).await?;
     room::for_wal(context, server, (source, &lineage)).await?;
     config_files::write_standby_files(context, server, source).await?;
@@ -124,6 +135,8 @@ async fn prepare(
         return Err(problem);
     }
     checkpoint_there(server, &own, (source, lineage.timeline)).await;
+    // After the checkpoint, which renames the source's old WAL files.
+    room::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
 }
 
@@ -348,5 +361,44 @@ mod tests {
         let report = rewind(&node.context, source).await.expect("the data are as they were");
         let Report::Diverged { yes: true, because } = report else { panic!("{report:?}") };
         assert!(because.contains("bin_dir"), "{because}");
+    }
+
+    /// Promise P4.
+    #[actix::test]
+    async fn rewind_without_enough_disk_space_is_postponed() {
+        for (bytes, fits) in [(1_u64 << 20, true), (1 << 60, false)] {
+            let node = MadeUp::new(LOGINS);
+            node.install_programs();
+            node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
+            let ran = node.dir.path().join("ran");
+            node.install("pg_rewind", &format!("test $1 = --help || touch {}", ran.display()));
+            let file = vec!["pg_wal/000000020000000000000009".into(), bytes.to_string()];
+            let to = answering(move |_| file.clone()).await;
+            let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
+            let report = rewind(&node.context, source).await.expect("the data is intact");
+            let is_postponed = matches!(&report, Report::Diverged { because, .. }
+                if because.contains("not enough disk space"));
+            assert_eq!((ran.exists(), is_postponed), (fits, !fits), "{report:?}");
+        }
+    }
+
+    /// The first count, during the comparison, may have timed out.
+    #[actix::test]
+    async fn rewind_with_unrecorded_loss_counts_it_first() {
+        let node = MadeUp::new(LOGINS);
+        node.install_programs();
+        let (way, at) = ("00000002.history|1 0/4000000", "7000000000000000007|2|0/5000000|");
+        let says = format!("case \"$*\" in *TIMELINE*) echo '{way}';; *) echo '{at}';; esac");
+        node.install("psql", &says);
+        let calls = node.dir.path().join("calls");
+        for tool in ["pg_waldump", "pg_rewind"] {
+            let script = format!("test $1 = --help && exit; echo {tool} >> {}", calls.display());
+            node.install(tool, &format!("{script}; test {tool} = pg_rewind"));
+        }
+        let (listener, to) = listening().await;
+        actix::spawn(refuse(listener, node.dir.path().join("gone"), Rc::default()));
+        let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
+        assert_eq!(rewind(&node.context, source).await, Ok(Report::Done));
+        assert_eq!(std::fs::read_to_string(calls).expect("read"), "pg_waldump\npg_rewind\n");
     }
 }

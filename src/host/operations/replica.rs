@@ -48,7 +48,7 @@ pub async fn check_method(
                 "postgresql.{name}: there is no program `{shown}` that can be run: correct `command`"
             ));
         }
-        if !custom.keep_data {
+        if !custom.keep_data || room::must_preserve(context, &server)? {
             room::for_copy(context, &server, source.as_ref()).await?;
         }
         return Ok(Report::Done);
@@ -131,8 +131,9 @@ async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
 }
 
 /// Runs one replica method. Programs and leftovers of an earlier copy are removed first; with
-/// `keep_data` the WAL that waits for the archive is handed over instead. Postcondition: the data
-/// directory counts as unfinished until a server runs on the copy.
+/// `keep_data` the WAL that waits for the archive is handed over instead. Data that must be
+/// preserved is moved aside in both cases. Postcondition: the data directory counts as unfinished
+/// until a server runs on the copy.
 ///
 /// # Errors
 /// The data directory holds other data, or the method failed, or pg_basebackup hangs.
@@ -146,9 +147,10 @@ pub async fn copy_cluster(
     if server.kill_leftovers().await? > 0 {
         tracing::warn!("ended a copy that an earlier life had left running");
     }
-    if !keep_data {
+    if !keep_data || room::must_preserve(context, &server)? {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
     } else {
+        server.ensure_exclusive().await?;
         unarchived::hand_over(context, &server, unarchived::HAND_OVER_MAX).await?;
     }
     let _doing = context.doing(PgState::CreatingReplica);

@@ -13,7 +13,7 @@ use crate::pure::cluster::remote::leader_lacks_timeline;
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::operation::{Report, Source};
 use crate::pure::postgres::history::{Divergence, Lineage, Switch};
-use crate::pure::problem::{Problem, problem};
+use crate::pure::problem::{Problem, ResultExt, problem};
 use crate::pure::view::View;
 
 /// Number of polls within which a standby that was pointed elsewhere streams, or does not.
@@ -21,6 +21,8 @@ const STREAM_LOOKS: u32 = 10;
 const STREAM_PAUSE: Duration = Duration::from_millis(300);
 /// Time for counting what the leader lacks, and for writing it into the log; the rejoin goes on without it.
 const REPORT_MAX: Duration = Duration::from_secs(8);
+/// Limit for the last attempt to count the loss, immediately before pg_rewind removes the WAL.
+const LAST_REPORT_MAX: Duration = Duration::from_secs(120);
 
 /// Waits until the source is out of recovery, then compares our WAL with its history. Without a
 /// time limit: the flow's delay ends it.
@@ -69,12 +71,12 @@ pub async fn check_divergence(
         "compared with the leader"
     );
     if divergence.yes {
+        if !follows && !source.is_remote() {
+            report_loss(context, &server, &lineage, is_another, REPORT_MAX).await;
+        }
         // A failure counts before pg_rewind, when the archive has been offered what waits for it.
         room::for_wal(context, &server, (&source, &lineage)).await.ok();
         room::for_rewind(context, &server).await?;
-        if !follows && !source.is_remote() {
-            report_loss(context, &server, &lineage, is_another).await;
-        }
     }
     tell_waiting(context, &source, &divergence);
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })
@@ -154,15 +156,35 @@ async fn report_loss(
     server: &Server,
     leader: &Lineage,
     is_another: bool,
+    limit: Duration,
 ) {
     let reporting = try_report_loss(context, server, leader, is_another);
-    match tokio::time::timeout(REPORT_MAX, reporting).await {
+    match tokio::time::timeout(limit, reporting).await {
         Ok(Ok(())) => {}
         Ok(Err(problem)) => {
             context.warn_once(&format!("cannot tell how much the leader lacks: {problem}"));
         }
         Err(_) => context.warn_once("cannot tell in time how much the leader lacks"),
     }
+}
+
+/// Counts the commits that pg_rewind is about to discard, unless the cluster has recorded them. The
+/// first attempt, during the comparison, has a short time limit.
+pub(super) async fn ensure_loss_reported(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    (source, leader): (&Source, &Lineage),
+) -> Result<(), Problem> {
+    if source.is_remote() || context.dynamic().standby_cluster.is_some() {
+        return Ok(());
+    }
+    let timeline = server.control().await?.position().0;
+    let left = parted(timeline, server.own_history(timeline)?.as_deref(), leader, false);
+    let is_counted = |loss: &Loss| Some(loss.left) == left && loss.found.is_some();
+    if !context.view().cluster.losses.iter().any(is_counted) {
+        report_loss(context, server, leader, false, LAST_REPORT_MAX).await;
+    }
+    Ok(())
 }
 
 async fn try_report_loss(
@@ -180,7 +202,8 @@ async fn try_report_loss(
     let found = Some(Found { member: context.config().name.clone(), commits });
     let loss = Loss { at: clock::wall(), left, bytes: end.since(left.at), found };
     if context.view().cluster.check_loss(&loss).is_ok() {
-        propose(context, Command::NoteLoss { loss }).await?;
+        let unrecorded = format!("could not record that {loss}");
+        propose(context, Command::NoteLoss { loss }).await.context(unrecorded)?;
     }
     Ok(())
 }

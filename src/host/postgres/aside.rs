@@ -73,8 +73,8 @@ impl Server {
         for dir in own.into_iter().chain(spaces) {
             if let Some(kept) = files.entries(&dir.join(INSIDE))?.first() {
                 return Err(problem!(
-                    "{} was set aside, and pg_rewind would remove it: move it to another disk, or \
-                     remove it",
+                    "{} was set aside, and pg_rewind or a restore in place would remove it: move \
+                     it to another disk, or remove it",
                     kept.display()
                 ));
             }
@@ -116,6 +116,11 @@ impl Server {
         })
     }
 
+    /// Returns true if a move was interrupted, so that part of the cluster is still here. Blocks.
+    pub(crate) fn is_partly_moved(&self) -> Result<bool, Problem> {
+        Ok(self.begun_move()?.is_some())
+    }
+
     fn set_aside(&self, suffix: &str, catalog: Option<&str>) -> Result<PathBuf, Problem> {
         self.refuse_inhabited()?;
         let begun = match self.begun_move()? {
@@ -131,7 +136,6 @@ impl Server {
             .at(&self.data_dir, || fs::canonicalize(&self.data_dir))
             .context(format_args!("could not read {}", self.data_dir.display()))?;
         let elsewhere = outside(files, &self.data_dir, catalog)?;
-        self.refuse_shared(&elsewhere)?;
         let mut places: Vec<PathBuf> = elsewhere.into_iter().map(|one| one.target).collect();
         places.push(real.clone());
         let begun = Move { tail: free_tail(files, &places, suffix)?, real };

@@ -34,6 +34,7 @@ impl Server {
             .changing(move || {
                 server.refuse_running()?;
                 server.refuse_missing_disk()?;
+                server.ensure_exclusive_blocking()?;
                 server.clear_staging()?;
                 server.clear_tablespaces()?;
                 server.set_left_behind_aside();

@@ -99,11 +99,6 @@ impl Server {
         Ok(self.noted(WAL)?.pop())
     }
 
-    /// The WAL directory and the tablespaces with which a server of ours has run last. Blocks.
-    pub(super) fn noted_outside(&self) -> Result<Vec<PathBuf>, Problem> {
-        Ok([self.noted(WAL)?, self.noted(TABLESPACE)?].concat())
-    }
-
     /// What a cluster whose data directory was emptied by hand has left elsewhere. Nothing while its disk is not
     /// mounted, or where it was moved to a directory beside: then it needs that still. Blocks.
     pub(super) fn left_behind(&self) -> Result<Vec<PathBuf>, Problem> {

@@ -10,7 +10,6 @@ use super::Server;
 use super::bootstrap_marker::BootstrapMarker;
 use super::files::{Files, is_absent};
 use super::inhabitants::{real_path, servers};
-use super::ownership::{Outside, outside};
 use crate::pure::problem::{Problem, ResultExt, problem};
 
 impl Server {
@@ -76,49 +75,26 @@ impl Server {
         }
     }
 
-    /// Refuses links out of the data directory to WAL or tablespaces of another cluster: a copy that was made file by
-    /// file has the other's links. Those with which a server of ours has run are ours. Blocks.
-    pub(super) fn refuse_shared(&self, links: &[Outside]) -> Result<(), Problem> {
-        let noted = self.noted_outside()?;
-        let is_ours = |one: &Outside| noted.iter().any(|path| path.starts_with(&one.target));
-        let unknown: Vec<&Outside> = links.iter().filter(|one| !is_ours(one)).collect();
-        if unknown.is_empty() {
-            return Ok(());
-        }
-        let real = real_path(&self.data_dir)?;
-        let set_aside = format!("{}.", real.display());
-        for dir in self.clusters_elsewhere(&real)? {
-            if dir == real || dir.display().to_string().starts_with(&set_aside) {
-                continue;
-            }
-            let theirs = outside(self.files(), &dir, None)?;
-            let shared = unknown.iter().find(|own| theirs.iter().any(|it| is_shared(own, it)));
-            if let Some(shared) = shared {
-                return Err(problem!(
-                    "{} leads to {}, which belongs to the cluster in {}: remove that link",
-                    shared.link.display(),
-                    shared.target.display(),
-                    dir.display()
-                ));
-            }
-        }
-        Ok(())
-    }
-
     /// Directories that may be those of clusters: beside `real`, that of this one, and those of all servers that run on
     /// this host. Links are followed.
     ///
     /// # Errors
     /// One beside that may be a cluster cannot be looked at.
     pub(super) fn clusters_elsewhere(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
+        let mut found = self.clusters_beside(real)?;
+        // Those of other accounts often cannot be seen, and share nothing with ours.
+        found.extend(servers()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)));
+        Ok(found)
+    }
+
+    /// Returns the siblings of `real` that may be data directories, with links resolved.
+    pub(super) fn clusters_beside(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let mut found = Vec::new();
         for dir in self.beside(real)? {
             if self.may_be_cluster(&dir)? {
                 found.push(real_path(&dir)?);
             }
         }
-        // Those of other accounts often cannot be seen, and share nothing with ours.
-        found.extend(servers()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)));
         Ok(found)
     }
 
@@ -130,12 +106,6 @@ impl Server {
             _ => self.files().entries(parent),
         }
     }
-}
-
-/// True where both lead to the same WAL or tablespace. One directory may have those of clusters of several versions.
-fn is_shared(own: &Outside, other: &Outside) -> bool {
-    let is_same = || own.ours.iter().any(|path| other.ours.contains(path));
-    own.target == other.target && (own.wal || is_same())
 }
 
 /// A directory in this one that PostgreSQL has not made, and that is another disk or holds a cluster.
@@ -165,7 +135,7 @@ fn is_postgresqls(path: &Path) -> bool {
     ["base", "global", "log"].contains(&&*name) || name.starts_with("pg_")
 }
 
-fn is_cluster(files: Files<'_>, dir: &Path) -> Result<bool, Problem> {
+pub(super) fn is_cluster(files: Files<'_>, dir: &Path) -> Result<bool, Problem> {
     let control = dir.join("global/pg_control");
     match files.at(&control, || fs::symlink_metadata(&control)) {
         Err(error) if is_absent(&error) => Ok(false),

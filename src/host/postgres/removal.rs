@@ -58,7 +58,6 @@ impl Server {
         }
         // First: the mark says that parts are gone, and lets the rest go also where no member leads.
         let elsewhere = outside(files, &self.data_dir, catalog)?;
-        self.refuse_shared(&elsewhere)?;
         self.mark_unfinished(CLEARING)?;
         for outside in elsewhere {
             outside.ours.iter().try_for_each(|path| remove(files, path))?;
@@ -78,7 +77,9 @@ impl Server {
         if !files.is_there(&staging)? {
             return Ok(());
         }
-        for outside in outside(files, &staging, None)? {
+        let elsewhere = outside(files, &staging, None)?;
+        self.refuse_shared(&elsewhere)?;
+        for outside in elsewhere {
             outside.ours.iter().try_for_each(|path| remove(files, path))?;
         }
         remove(files, &staging)
@@ -92,7 +93,7 @@ impl Server {
                 "process {pid} of PostgreSQL lives in {}: stop it first",
                 self.data_dir.display()
             )),
-            None => self.refuse_others_inside(),
+            None => self.ensure_exclusive_blocking(),
         }
     }
 }

@@ -186,6 +186,10 @@ impl Server {
         if !call.keep_data && !self.is_empty_now().await? {
             return Err(problem!("{} is not empty", self.data_dir.display()));
         }
+        if call.keep_data {
+            let server = self.clone();
+            blocking(move || server.keeps_nothing_inside()).await??;
+        }
         self.keep_tls_files().await;
         let absent = self.data_dir_is_left_absent(call.keep_data).await?;
         let target = self.begin_restore(call.name).await?;

@@ -163,7 +163,7 @@ impl Server {
                 .into());
         }
         self.keeps_nothing_inside()?;
-        self.refuse_others_inside()?;
+        self.ensure_exclusive_blocking()?;
         self.end_orphans()?;
         if was_standby {
             self.mark_unfinished("rewind")?;

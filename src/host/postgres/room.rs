@@ -143,7 +143,7 @@ impl Server {
 }
 
 /// `.diverged`, `.diverged.2`, …
-fn is_suffix(text: &str) -> bool {
+pub(super) fn is_suffix(text: &str) -> bool {
     let mut parts = text.split('.');
     let (first, word, number) = (parts.next(), parts.next(), parts.next());
     let numbered = number.is_none_or(|number| number.parse::<u32>().is_ok());

@@ -5,6 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use super::Server;
+use super::inhabitants::real_path;
+use super::ownership::Outside;
 use super::removal::remove;
 use super::session::Session;
 use crate::host::postgres::Connection;
@@ -68,7 +70,15 @@ impl Server {
     pub(super) fn clear_tablespaces(&self) -> Result<(), Problem> {
         let Some(note) = self.files().read(&self.state_dir.join(NOTE))? else { return Ok(()) };
         for (prefix, dir) in note.lines().filter_map(|line| line.split_once(' ')) {
-            for path in self.versions_in(Path::new(dir), prefix)? {
+            let target = real_path(Path::new(dir))?;
+            let ours = self.versions_in(&target, prefix)?;
+            self.refuse_shared(&[Outside {
+                link: dir.into(),
+                target,
+                ours: ours.clone(),
+                wal: false,
+            }])?;
+            for path in ours {
                 tracing::warn!(path = %path.display(), "removes what a copy that broke off has left");
                 remove(self.files(), &path)?;
             }

@@ -39,7 +39,7 @@ impl Server {
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
         }
-        printed(self.waldump(timeline, begin), (timeline, begin)).await
+        printed(self.waldump(timeline, begin).timeout(SEGMENT_MAX), (timeline, begin)).await
     }
 
     /// The end of the WAL that a standby holds, which has replayed it up to `replayed`. Reads little more than the last

@@ -311,3 +311,58 @@ async fn data_are_left_to_a_tool_once_nothing_else_needs_them() {
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
     assert!(!early.exists(), "it ended before anything was done with the data");
 }
+
+/// Returns a node whose pg_rewind failed midway, and whose replica method deletes its files.
+fn after_failed_rewind() -> (MadeUp, Server) {
+    let node = MadeUp::new(
+        "  create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n  \
+         authentication: {superuser: {username: boss, sslmode: disable}, \
+         replication: {username: rep}}\n",
+    );
+    node.install_programs();
+    let server = node.context.server().expect("a server");
+    std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("write");
+    std::fs::write(server.data_dir.join("table"), "").expect("write");
+    node.install("delta", &format!("cd {} && rm -f PG_VERSION table", server.data_dir.display()));
+    server.mark_unfinished("rewind").expect("marked");
+    (node, server)
+}
+
+/// Promise P4.
+#[actix::test]
+async fn delta_restore_after_failed_rewind_moves_data_aside() {
+    let (node, _) = after_failed_rewind();
+    assert_eq!(copy_cluster(&node.context, "delta", None, true).await, Ok(Report::Done));
+    assert!(node.dir.path().join("data.rewind/table").exists());
+}
+
+#[actix::test]
+async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
+    let (node, server) = after_failed_rewind();
+    let to = answering(|_| vec![(u64::MAX / 2).to_string()]).await;
+    let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
+    let check = async || check_method(&node.context, "delta", Some(source.clone())).await;
+    let problem = check().await.expect_err("no second copy fits");
+    assert!(problem.says("MB are needed") && problem.says("surus ctl reinit"), "{problem}");
+
+    let permission = WipePermission::Operator { what: "reinitialize".into() };
+    let build = ReplicaBuild::new("n1", permission, Vec::new(), ReinitOptions::default());
+    let started = Machine::start(Node::default()).1.record;
+    let builds = Machine::resume(Record { to: "building".into(), ..started }).0;
+    node.context.flows.borrow_mut().note(&builds);
+    node.context.flows.borrow_mut().note(&Machine::start(build).0);
+    assert_eq!(check().await, Ok(Report::Done));
+    assert_eq!(copy_cluster(&node.context, "delta", None, true).await, Ok(Report::Done));
+    assert_eq!((server.data_dir.join("table").exists(), server.kept_aside("rewind")), (false, 0));
+}
+
+/// Promise P4.
+#[actix::test]
+async fn delta_restore_with_data_set_aside_inside_is_refused() {
+    let (node, server) = after_failed_rewind();
+    server.mark_finished().expect("unmarked");
+    let aside = server.data_dir.join(".surus-aside/pgsql_tmp.data.diverged");
+    std::fs::create_dir_all(aside).expect("mkdir");
+    let problem = copy_cluster(&node.context, "delta", None, true).await.expect_err("refused");
+    assert!(problem.says("was set aside") && server.data_dir.join("table").exists(), "{problem}");
+}

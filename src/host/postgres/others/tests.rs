@@ -6,6 +6,7 @@ use super::*;
 use crate::host::postgres::account::Account;
 use crate::host::postgres::inspect::COPIED;
 use crate::host::postgres::made_up::Process;
+use crate::host::postgres::ownership::outside;
 use crate::host::postgres::processes::beside;
 
 /// Puts an empty file into the data directory, and makes the directories above it.
@@ -144,8 +145,8 @@ async fn the_wal_of_another_cluster_is_not_taken_along() {
     fs::rename(&other.data_dir, dir.path().join("one/old")).expect("renamed");
     server.clear_data_directory().await.expect_err("it is stopped, and lies beside");
     assert!(segment.exists());
-    server.note_locations();
-    server.clear_data_directory().await.expect("a server of ours has run with it");
+    fs::remove_file(dir.path().join("one/old/pg_wal")).expect("unlinked");
+    server.clear_data_directory().await.expect("no other cluster uses the WAL");
     assert!(!segment.exists());
 }
 
