@@ -14,6 +14,7 @@ mod demo;
 mod disk;
 #[path = "../common/failing_disk.rs"]
 mod failing_disk;
+mod golden;
 mod guard;
 mod hostile;
 mod init;

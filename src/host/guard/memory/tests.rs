@@ -54,3 +54,18 @@ fn a_path_that_would_be_cut_is_refused() {
     assert_eq!(memory.path(), longest);
     assert!(Memory::create(&[b'a'; PATH_BYTES_MAX + 1]).is_err());
 }
+
+#[test]
+fn page_of_0_2_0_is_read() {
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/0.2.0/guard.page");
+    let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
+    rustix::io::write(&fd, &std::fs::read(sample).expect("the file exists")).expect("written");
+    let page = Memory::open_any(&fd).expect("a known layout");
+    assert_eq!(page.path(), b"/tmp/golden/c/node1/pg/data");
+    assert!(page.grant().is_of(page.epoch.load(SeqCst)));
+    assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
+    let pid_file = include_str!("../../../../tests/golden/0.2.0/markers/guard.pid");
+    let lines: Vec<&str> = pid_file.lines().collect();
+    assert_eq!(lines[0], page.guard_pid.load(SeqCst).to_string());
+    assert_eq!(lines[2], format!("{:x}", page.nonce.load(SeqCst)));
+}

@@ -154,3 +154,20 @@ async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
     fs::write(server.data_dir.join("global/pg_control"), [0; 8192]).expect("written");
     assert!(server.inspect().await.is_err());
 }
+
+#[tokio::test]
+async fn markers_of_earlier_releases_are_read() {
+    for release in ["0.1.0", "0.2.0"] {
+        let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release);
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for (name, to) in [("data.surus-incomplete", dir.path()), ("surus.copy", &server.data_dir)]
+        {
+            std::fs::copy(samples.join("markers").join(name), to.join(name)).expect("copied");
+        }
+        assert_eq!(server.unfinished(), Ok(Some("basebackup".into())), "{release}");
+        let written = std::fs::read_to_string(server.data_dir.join("surus.copy")).expect("read");
+        let id = server.copy_id().await.expect("the copy ID is read");
+        assert_eq!(format!("{id:016x}\n"), written, "{release}");
+    }
+}

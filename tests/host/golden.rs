@@ -1,0 +1,158 @@
+//! Opens the files in `tests/golden/`, which earlier releases wrote.
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use serde_json::Value;
+use surus::host::frame::{check_peer_message, check_raft_message};
+use surus::host::journal::Journal;
+use surus::host::peer::Hello;
+use surus::host::restored::restored;
+use surus::host::store::SledLog;
+use surus::pure::cluster::state::ClusterState;
+use surus::pure::consensus::quorum_loss::last_state;
+use surus::pure::consensus::saved::Saved;
+use tempfile::TempDir;
+
+const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+const NODES: [&str; 3] = ["n1", "n2", "witness"];
+/// Kinds of frames.
+const HELLO: u8 = 1;
+const RAFT: u8 = 5;
+const PEER: u8 = 6;
+
+pub fn sample(release: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release).join(name)
+}
+
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).expect("the file exists")).expect("valid JSON")
+}
+
+fn surus(arguments: &[&str], file: &Path) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+    command.args(arguments).arg(file).output().expect("surus runs")
+}
+
+/// The unpacked state directory of one node.
+struct StateDir(TempDir);
+
+impl StateDir {
+    fn unpack(release: &str, node: &str) -> StateDir {
+        let dir = tempfile::tempdir().expect("a directory");
+        let archive = sample(release, &format!("{node}.tar.gz"));
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "-xzf"]).arg(archive).current_dir(&dir);
+        assert!(tar.status().expect("tar runs").success());
+        StateDir(dir)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Returns the dump that the release printed for this directory.
+    fn dump(&self) -> Value {
+        read_json(&self.path("dump.json"))
+    }
+
+    /// Returns the state that this version computes from the snapshot and the log.
+    fn replay(&self) -> ClusterState {
+        let loaded = SledLog::read_stopped(&self.path("log")).expect("the log opens");
+        last_state(&restored(&loaded).expect("the log is readable")).expect("the log applies")
+    }
+}
+
+/// A different digest would split a cluster during its rolling upgrade.
+#[test]
+fn state_of_0_2_0_has_the_digest_that_0_2_0_reported() {
+    for release in ["0.2.0", "0.1.0-then-0.2.0"] {
+        let digests = read_json(&sample(release, "digests.json"));
+        for node in NODES {
+            let state = StateDir::unpack(release, node).replay();
+            assert_eq!(digests[node]["entry"], state.applied, "{release} {node}");
+            assert_eq!(digests[node]["digest"], state.digest(), "{release} {node}");
+        }
+    }
+}
+
+#[test]
+fn state_of_0_1_0_matches_its_dump() {
+    for node in NODES {
+        let dir = StateDir::unpack("0.1.0", node);
+        let dumped: ClusterState =
+            serde_json::from_value(dir.dump()["cluster"].clone()).expect("a cluster state");
+        let state = dir.replay();
+        assert_eq!((state.applied, state.epoch), (dumped.applied, dumped.epoch), "{node}");
+        assert_eq!(state.members, dumped.members, "{node}");
+        assert_eq!(state.initialize, dumped.initialize, "{node}");
+    }
+}
+
+#[test]
+fn journals_contain_the_transitions_that_were_dumped() {
+    for release in RELEASES {
+        let dir = StateDir::unpack(release, "n1");
+        let journal = Journal::read_stopped(&dir.path("journal")).expect("the journal opens");
+        let dump = dir.dump();
+        let machines = dump["machines"].as_array().expect("a list");
+        assert!(!machines.is_empty() && machines.len() == journal.len(), "{release}");
+        for machine in machines {
+            let flow = machine["flow"].as_str().expect("a name");
+            let (_, last) = journal[flow].last().expect("a record");
+            assert_eq!(last["to"], machine["state"], "{release} {flow}");
+        }
+    }
+}
+
+#[test]
+fn dumps_of_both_releases_can_be_replayed() {
+    for release in RELEASES {
+        let dir = StateDir::unpack(release, "n1");
+        for name in ["dump.json", "running-dump.json"] {
+            let output = surus(&["replay"], &dir.path(name));
+            // Exit code 1 means that this version would decide some transition differently.
+            let is_read = matches!(output.status.code(), Some(0 | 1));
+            assert!(is_read && !output.stdout.is_empty(), "{release} {name}: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn saved_snapshot_of_0_2_0_is_read_without_loss() {
+    let path = sample("0.2.0", "saved-snapshot.json");
+    let text = fs::read_to_string(&path).expect("the file exists");
+    assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));
+}
+
+/// Returns the payloads of the recorded frames of one kind.
+fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
+    let bytes = fs::read(sample(release, "frames.bin")).expect("the file exists");
+    let (mut rest, mut frames) = (&bytes[..], Vec::new());
+    while let Some((length, tail)) = rest.split_first_chunk() {
+        let (frame, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
+        frames.extend(frame.strip_prefix(&[kind]).map(<[u8]>::to_vec));
+        rest = tail;
+    }
+    frames
+}
+
+#[test]
+fn greetings_of_both_releases_are_parsed() {
+    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3)] {
+        let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a greeting");
+        assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
+    }
+}
+
+#[test]
+fn messages_of_0_2_0_are_accepted() {
+    const RECORDER_ID: u64 = 7;
+    let sender: Hello = serde_json::from_slice(&frames("0.2.0", HELLO)[0]).expect("a greeting");
+    let (raft, peer) = (frames("0.2.0", RAFT), frames("0.2.0", PEER));
+    assert_eq!((raft.len(), peer.len()), (1, 2));
+    check_raft_message(&raft[0], sender.raft_id, RECORDER_ID).expect("a valid Raft message");
+    for payload in peer {
+        check_peer_message(&payload, sender.raft_id).expect("a valid peer message");
+    }
+}
