@@ -24,8 +24,8 @@ SABOTAGES = [
     ("a shorter ttl counts though the guard's deadline has passed", "lease", "P1", [
         (PROPOSAL, "held.is_bound_to(wanted) && held.is_live(ctx.now)", "held.is_bound_to(wanted)")]),
     ("who applies an entry counts as who proposed it", "election", "P1", [
-        ("src/pure/consensus/apply.rs", "apply_of(origin, entry.index, command)",
-         "apply_of(own, entry.index, command)")]),
+        ("src/pure/consensus/apply.rs", "(origin, entry.index), command, bytes)",
+         "(own, entry.index), command, bytes)")]),
     ("a slip of the section unbinds what its leader writes", "sites", "P2", [
         ("src/pure/cluster/standby.rs", "if on != Some(0) {", "if on != Some(u32::MAX) {")]),
     ("a silent remote counts as one that does not write", "sites", "P1", [

@@ -13,6 +13,7 @@ pub mod handover;
 pub mod known_keys;
 pub mod last_leader;
 mod leader_changes;
+pub(crate) mod legacy;
 pub mod loss;
 pub mod merge;
 pub(crate) mod nesting;

@@ -33,6 +33,11 @@ impl Timelines {
         self.0.get(&timeline).copied()
     }
 
+    /// Returns true if some recorded timeline began at this switch point.
+    pub(super) fn contains(&self, switch: Switch) -> bool {
+        self.0.values().any(|known| *known == switch)
+    }
+
     /// True where a leader is known to have begun a timeline between these two.
     pub fn began_between(&self, older: u32, newer: u32) -> bool {
         self.0.keys().any(|timeline| older < *timeline && *timeline < newer)

@@ -17,12 +17,14 @@ use super::log::MemoryLog;
 use super::raft::Raft;
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::command::{Command, Outcome};
+use crate::pure::cluster::legacy::Applier;
 use crate::pure::cluster::state::ClusterState;
 use crate::pure::config::Dynamic;
 
 /// The replicated state, and the configuration that is in force by it.
 pub struct Agreed {
     cluster: ClusterState,
+    applier: Applier,
     dynamic: Dynamic,
     /// The version of the configuration that `dynamic` was parsed from; `None`: there is none yet.
     dynamic_version: Option<u64>,
@@ -47,6 +49,7 @@ impl Default for Agreed {
     fn default() -> Agreed {
         Agreed {
             cluster: ClusterState::default(),
+            applier: Applier::default(),
             dynamic: Dynamic::from_value(None),
             dynamic_version: None,
             replayed_to: 0,
@@ -94,6 +97,7 @@ impl Agreed {
     pub fn install(&mut self, out: &mut Outbox, snapshot: &[u8]) -> Result<(), Unknown> {
         self.cluster = serde_json::from_slice(snapshot)
             .map_err(|error| Unknown::new("the snapshot of the cluster's state", error))?;
+        self.applier = Applier::default();
         self.refresh_dynamic();
         // It may hold what was proposed, and does not show that.
         self.proposed.clear();
@@ -146,7 +150,8 @@ impl Agreed {
         let grants = origin == own && matches!(command, Command::Grant { .. });
         let kept = Box::new(command.clone());
         let loss = self.cluster.losses.last().cloned();
-        let outcome = self.cluster.apply_of(origin, entry.index, command);
+        let outcome =
+            self.applier.command(&mut self.cluster, (origin, entry.index), command, bytes);
         self.note(out, entry.index, kept, &outcome);
         let latest = self.cluster.losses.last().filter(|latest| Some(*latest) != loss.as_ref());
         if let Some(loss) = latest.filter(|_| entry.index > self.replayed_to) {
@@ -196,14 +201,14 @@ impl Agreed {
             match single.get_change_type() {
                 ConfChangeType::RemoveNode => {
                     let name = self.cluster.name_of(id).unwrap_or("a node").to_string();
-                    self.cluster.forget_member(id);
+                    self.applier.forget(&mut self.cluster, id);
                     gossip.forget(id);
                     out.note(ConsensusEvent::MemberRemoved { name, id });
                 }
                 ConfChangeType::AddNode => self.note_vote(out, id, true, is_news),
                 ConfChangeType::AddLearnerNode => {
                     if let Ok(Admission { member, token }) = Admission::read(&context) {
-                        self.cluster.admit(id, member, token);
+                        self.applier.admit(&mut self.cluster, id, member, token);
                     }
                     self.note_vote(out, id, false, is_news);
                     own_learns |= id == own;
@@ -224,6 +229,15 @@ impl Agreed {
     pub fn advance(&mut self, out: &mut Outbox, index: u64) {
         self.cluster.applied = index;
         out.push(Output::Changed);
+    }
+
+    /// Requests a snapshot from `log` if the entries of Surus 0.1.0 have just ended.
+    pub(super) fn finish_upgrade(&mut self, log: &MemoryLog) {
+        if self.applier.take_snapshot_request() {
+            log.request_snapshot();
+            // The chosen state may have another configuration under the same version.
+            self.dynamic = self.cluster.dynamic();
+        }
     }
 
     fn refresh_dynamic(&mut self) {

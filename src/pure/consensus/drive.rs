@@ -51,6 +51,9 @@ impl Consensus {
                 break;
             }
         }
+        if let Some(group) = self.raft.group() {
+            self.agreed.finish_upgrade(group.log());
+        }
         self.watch_arbiter();
         let cluster = self.agreed.cluster();
         let state = || serde_json::to_vec(cluster).expect("a state is plain data");

@@ -72,6 +72,11 @@ impl MemoryLog {
         self.wanted.get()
     }
 
+    /// Makes the next compaction take a snapshot, however short the log is.
+    pub(super) fn request_snapshot(&self) {
+        self.wanted.set(true);
+    }
+
     /// Replaces everything by a snapshot that the leader sent.
     pub fn install(&mut self, snapshot: Snapshot) {
         let meta = snapshot.get_metadata();

@@ -17,6 +17,7 @@ use super::entry::{Admission, change_of, payload};
 use super::founding::FoundingRecord;
 use super::log::MemoryLog;
 use crate::pure::cluster::RaftId;
+use crate::pure::cluster::legacy::Applier;
 use crate::pure::cluster::state::{ClusterState, Decision, Member};
 use crate::pure::problem::{Problem, ResultExt};
 
@@ -169,8 +170,10 @@ pub fn last_state(log: &MemoryLog) -> Result<ClusterState, Problem> {
 }
 
 /// The state and the membership after the entries of the log.
+#[derive(Default)]
 struct Told {
     cluster: ClusterState,
+    applier: Applier,
     voters: BTreeSet<RaftId>,
     learners: BTreeSet<RaftId>,
 }
@@ -186,6 +189,7 @@ impl Told {
         let conf = &log.conf_state;
         let mut told = Told {
             cluster,
+            applier: Applier::default(),
             voters: conf.voters.iter().copied().collect(),
             learners: conf.learners.iter().chain(&conf.learners_next).copied().collect(),
         };
@@ -210,7 +214,8 @@ impl Told {
         } else if let Some(bytes) = payload(entry)
             && let Decoded::Whole(proposal) = decode(bytes).map_err(|e| unknown(&e))?
         {
-            self.cluster.apply_of(proposal.origin, entry.index, proposal.command);
+            let source = (proposal.origin, entry.index);
+            self.applier.command(&mut self.cluster, source, proposal.command, bytes);
         }
         self.cluster.applied = entry.index;
         Ok(())
@@ -223,7 +228,7 @@ impl Told {
             self.learners.remove(&id);
             match single.get_change_type() {
                 ConfChangeType::RemoveNode => {
-                    self.cluster.forget_member(id);
+                    self.applier.forget(&mut self.cluster, id);
                 }
                 ConfChangeType::AddNode => {
                     self.voters.insert(id);
@@ -231,7 +236,7 @@ impl Told {
                 ConfChangeType::AddLearnerNode => {
                     self.learners.insert(id);
                     if let Ok(Admission { member, token }) = Admission::read(change.get_context()) {
-                        self.cluster.admit(id, member, token);
+                        self.applier.admit(&mut self.cluster, id, member, token);
                     }
                 }
             }
@@ -290,7 +295,7 @@ mod tests {
             change.set_changes(vec![single].into());
             change.set_context(Admission { member, token }.bytes().into());
             let (voters, learners) = (BTreeSet::new(), BTreeSet::new());
-            let mut told = Told { cluster: ClusterState::default(), voters, learners };
+            let mut told = Told { voters, learners, ..Told::default() };
             told.change_membership(&change);
             assert_eq!(told.named(&told.learners), [(2, String::from("b"))], "{token:?}");
         }
@@ -299,7 +304,7 @@ mod tests {
     #[test]
     fn recovery_refuses_entry_too_deep_to_decode() {
         let cluster = ClusterState { config: Some(json!({})), ..ClusterState::default() };
-        let mut told = Told { cluster, voters: BTreeSet::new(), learners: BTreeSet::new() };
+        let mut told = Told { cluster, ..Told::default() };
         let [command, ..] = commands(126);
         let data = serde_json::to_vec(&Proposal { origin: 1, ticket: 1, command });
         let entry = Entry { index: 5, data: data.expect("plain data").into(), ..Entry::default() };
