@@ -79,7 +79,10 @@ fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
 /// True while a guard lives that a daemon has left as root. The account could neither find nor end it, and once its
 /// deadline has passed it stops each PostgreSQL that is started here. Where nothing is left to guard it is ended.
 fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
-    data_dir.map_or(0, |dir| end_strays(dir, None, None)) == 0 && has_guard(files, state, 0)
+    // Surus 0.1.0 kept the PID file in the subdirectory.
+    let homes = [state.to_owned(), state.join("postgresql")];
+    data_dir.map_or(0, |dir| end_strays(dir, None, None)) == 0
+        && homes.iter().any(|home| has_guard(files, home, 0))
 }
 
 /// The first thing for which the daemon needs root.

@@ -5,6 +5,7 @@
 //! restarts in time finds PostgreSQL untouched and goes on moving the deadline.
 mod exit_signal;
 mod launch;
+mod legacy;
 mod memory;
 pub mod process;
 mod resume_timer;
@@ -28,7 +29,9 @@ use rustix::process::{Signal, pidfd_send_signal};
 
 use self::exit_signal::ExitSignal;
 use self::launch::{find, resolve, start};
+use self::legacy::LegacyGuard;
 use self::memory::Memory;
+use self::watched::Watched;
 use super::clock;
 use super::postgres::processes::start_ticks;
 use crate::pure::cluster::Millis;
@@ -107,6 +110,35 @@ impl Guard {
     /// Also where it cannot be determined whether one is alive: two would not know of each other.
     pub fn ensure(data_dir: &Path, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
         let data_dir = resolve(data_dir)?;
+        let legacy = LegacyGuard::find(home)?.filter(|legacy| legacy.guards(&data_dir));
+        let guard = Guard::find_or_start(data_dir, home, binary)?;
+        if let Some(legacy) = legacy {
+            guard.replace_legacy(&legacy)?;
+        }
+        Ok(guard)
+    }
+
+    /// Returns true if an earlier daemon with the state directory `home` may have left a guard.
+    pub(crate) fn is_recorded(home: &Path) -> io::Result<bool> {
+        Ok(home.join("guard.pid").try_exists()? || LegacyGuard::find(home)?.is_some())
+    }
+
+    /// Takes over the deadline of a guard of Surus 0.1.0, then kills that guard.
+    fn replace_legacy(&self, legacy: &LegacyGuard) -> io::Result<()> {
+        // If this guard is armed already, its grant is the same or newer.
+        if self.armed().is_none() {
+            self.page.epoch.store(legacy.epoch(), SeqCst);
+            self.set_grant(legacy.grant());
+        }
+        self.is_seen()?;
+        let mut process = Watched::new(legacy.pid);
+        legacy.kill()?;
+        wait_until(ACKNOWLEDGE_MAX, || process.is_gone());
+        tracing::info!(pid = legacy.pid, "replaced the guard of Surus 0.1.0");
+        Ok(())
+    }
+
+    fn find_or_start(data_dir: PathBuf, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
         let pid_file = home.join("guard.pid");
         let Some(old) = find(&pid_file)? else {
             return start(&data_dir, &pid_file, binary, None);

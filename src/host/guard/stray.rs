@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::launch::{exe_of, is_ours, page_of};
+use super::legacy::LegacyGuard;
 use super::watched::Watched;
 use crate::host::postgres::inhabitants::Place;
 
@@ -47,6 +48,9 @@ fn real_path(data_dir: &Path) -> Option<PathBuf> {
 /// Ends a process if it is a stray guard; one that cannot be read is left alone.
 fn end(pid: i32, data_dir: &Path, exe: &str) -> bool {
     let Some(target) = Pid::from_raw(pid).filter(|_| is_called_guard(pid)) else { return false };
+    if let Ok(Some(legacy)) = LegacyGuard::open(pid) {
+        return legacy.guards(data_dir) && !legacy.has_postmaster() && legacy.kill().is_ok();
+    }
     // Held first: its pid cannot pass to another process from here on.
     let Ok(held) = pidfd_open(target, PidfdFlags::empty()) else { return false };
     let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && guards_nobody(pid, data_dir);

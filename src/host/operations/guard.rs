@@ -31,7 +31,7 @@ const UNGUARDED_MS_MAX: Millis = 10_000;
 /// repeats it.
 pub async fn find_guard(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
-    let noted = match guard_home(&server).join("guard.pid").try_exists() {
+    let noted = match Guard::is_recorded(guard_home(&server)) {
         Ok(noted) => noted,
         Err(problem) => {
             // One may be armed: the consensus must not count on its deadline.
