@@ -16,13 +16,16 @@ use super::node::NodeContext;
 use super::node::context::{Asked, Guarding, Wake};
 use super::node::scheduled_restart::ScheduledRestart;
 use super::node::tried_methods::TriedMethods;
+use super::postgres::Server;
 use super::postgres::callback::Callbacks;
 use super::request::{Handle, Request};
+use super::restored::restored;
 use super::rng::random_id;
 use super::store::{Loaded, SledLog};
 use super::{consensus_thread, directories, lost_state, rest};
 use crate::pure::cluster::RaftId;
 use crate::pure::config::Config;
+use crate::pure::consensus::quorum_loss::last_state;
 use crate::pure::problem::{Problem, ResultExt, problem};
 use crate::pure::view::{LocalView, View};
 
@@ -49,6 +52,9 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     }
     let first = directories::make(server.as_ref(), &config).await?;
     let (log, loaded) = open_log(&state_dir, &config)?;
+    if let Some(server) = &server {
+        upgrade_files(server, &loaded).await;
+    }
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
     let config = Arc::new(config);
@@ -167,6 +173,19 @@ fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
             "raft.data_dir: {at}: {error}; the log itself may be whole: leave it where it is, mend what this error \
              names (`dmesg` shows the errors of a disk), then start again"
         ),
+    }
+}
+
+/// Converts the files that Surus 0.1.0 left on this node.
+async fn upgrade_files(server: &Server, loaded: &Loaded) {
+    server.convert_legacy_files();
+    // An unreadable log is reported when the consensus starts.
+    let Ok(cluster) = restored(loaded).and_then(|log| last_state(&log)) else { return };
+    let own = loaded.identity.as_ref().and_then(|identity| cluster.members.get(&identity.raft_id));
+    if own.is_some_and(|member| member.is_legacy())
+        && let Err(problem) = server.adopt_copy_id().await
+    {
+        tracing::warn!("could not keep the copy ID that Surus 0.1.0 assigned: {problem}");
     }
 }
 

@@ -50,6 +50,17 @@ impl Server {
         }
     }
 
+    /// Records the ID in the data directory as this node's own, which Surus 0.1.0 did not do. With
+    /// a new ID the member would no longer count as part of the synchronous set.
+    pub(crate) async fn adopt_copy_id(&self) -> Result<(), Problem> {
+        let (server, id) = (self.clone(), self.copy_id().await?);
+        if id == 0 || self.knows_copy(id).await? {
+            return Ok(());
+        }
+        let text = format!("{id:016x}\n");
+        blocking(move || server.files().write_note(&server.state_dir.join(NOTE), &text)).await?
+    }
+
     /// True when this node gave the number `id` to its copy. A number left by an earlier cluster,
     /// by an earlier state directory or by the source of the copy does not count.
     ///

@@ -299,7 +299,7 @@ impl Server {
         self.marker_paths().iter().try_for_each(|path| self.files().remove_for_good(path))
     }
 
-    fn marker_paths(&self) -> [PathBuf; 2] {
+    pub(super) fn marker_paths(&self) -> [PathBuf; 2] {
         let name: String = self.data_dir.display().to_string();
         let flat = name.trim_matches('/').replace('/', "-");
         [

@@ -39,6 +39,7 @@ pub mod inhabitants;
 pub mod inspect;
 mod io_uring;
 mod least_limits;
+mod legacy;
 mod libraries;
 mod locations;
 mod logical_slots;

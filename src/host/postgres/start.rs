@@ -306,7 +306,7 @@ impl Server {
         Ok(note.is_some() && note == processes::identity(pid)?)
     }
 
-    fn own_note(&self) -> PathBuf {
+    pub(super) fn own_note(&self) -> PathBuf {
         self.state_dir.join("postmaster.own")
     }
 }
