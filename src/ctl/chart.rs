@@ -76,7 +76,7 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
     let files = if files.is_empty() { &all } else { files };
     let mut unsound = 0;
     for file in files {
-        match Chart::parse(&read(file)?) {
+        match parse_any_format(file, &read(file)?) {
             Ok(chart) => {
                 let (states, edges) = (chart.states.len(), chart.edges.len());
                 writeln!(out, "{file}: sound, {states} states and {edges} edges")?;
@@ -108,8 +108,17 @@ fn open(name_or_file: &str) -> Result<Chart> {
 }
 
 fn parse(name: &str, json: &str) -> Result<Chart> {
-    Chart::parse(json).map_err(|faults| {
+    parse_any_format(name, json).map_err(|faults| {
         anyhow!("the chart is not sound:\n{}", sentences(name, &faults).trim_end())
+    })
+}
+
+/// Parses a chart, and accepts the format of Surus 0.1.0 with a warning.
+fn parse_any_format(name: &str, json: &str) -> Result<Chart, Vec<Fault>> {
+    Chart::parse(json).or_else(|faults| {
+        let chart = Chart::parse_untagged(json).ok_or(faults)?;
+        eprintln!("warning: {name}: final states have no `tags`; add `success` or `failure`");
+        Ok(chart)
     })
 }
 

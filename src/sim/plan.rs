@@ -89,14 +89,17 @@ pub struct Plan {
     /// The longest time between a reload and the moment when commits wait, in ms.
     pub reload_ms_max: Millis,
     /// The longest operation, in ms, unless it has a time of its own.
+    #[serde(alias = "deed_ms_max")]
     pub operation_ms_max: Millis,
     /// The longest flush of the primary's WAL, in ms.
     pub wal_flush_ms_max: Millis,
     /// The drift of each node's clock, in parts per million.
     pub ppm: Vec<i64>,
     /// The quality of the links between hosts.
+    #[serde(alias = "weather")]
     pub link_profile: LinkProfile,
     /// Operations in a thousand that fail by chance.
+    #[serde(alias = "deeds_fail")]
     pub operations_fail: u64,
     /// The longest write of the Raft log, in ms.
     pub flush_ms_max: Millis,

@@ -1,18 +1,24 @@
 //! Opens the files in `tests/golden/`, which earlier releases wrote.
 use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
 use surus::host::frame::{check_peer_message, check_raft_message};
 use surus::host::journal::Journal;
-use surus::host::peer::Hello;
+use surus::host::peer::{Hello, PeerEvent};
 use surus::host::restored::restored;
 use surus::host::store::SledLog;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::quorum_loss::last_state;
 use surus::pure::consensus::saved::Saved;
+use surus::sim::scenario::Scenario;
 use tempfile::TempDir;
+
+use crate::peers::{hello, node_with};
+use crate::ports::free_ports;
 
 const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
@@ -82,10 +88,7 @@ fn state_of_0_1_0_matches_its_dump() {
         let dir = StateDir::unpack("0.1.0", node);
         let dumped: ClusterState =
             serde_json::from_value(dir.dump()["cluster"].clone()).expect("a cluster state");
-        let state = dir.replay();
-        assert_eq!((state.applied, state.epoch), (dumped.applied, dumped.epoch), "{node}");
-        assert_eq!(state.members, dumped.members, "{node}");
-        assert_eq!(state.initialize, dumped.initialize, "{node}");
+        assert_eq!(dir.replay(), dumped, "{node}");
     }
 }
 
@@ -154,5 +157,73 @@ fn messages_of_0_2_0_are_accepted() {
     check_raft_message(&raft[0], sender.raft_id, RECORDER_ID).expect("a valid Raft message");
     for payload in peer {
         check_peer_message(&payload, sender.raft_id).expect("a valid peer message");
+    }
+}
+
+#[tokio::test]
+async fn greeting_of_0_1_0_is_refused_with_upgrade_steps() {
+    let mut node = node_with(hello(1), None, free_ports(1)[0]).await;
+    let greeting = &frames("0.1.0", HELLO)[0];
+    let length = u32::try_from(greeting.len() + 1).expect("a short frame").to_be_bytes();
+    let mut socket = TcpStream::connect(node.peers.local_addr()).expect("the node listens");
+    socket.write_all(&[&length[..], &[HELLO], greeting].concat()).expect("sent");
+    let refusal = |event| match event {
+        PeerEvent::Refused { reason, .. } => Some(reason.to_string()),
+        _ => None,
+    };
+    let reason = node.expect(refusal).await;
+    assert!(reason.contains("Surus 0.1.0") && reason.contains("stop all nodes"), "{reason}");
+}
+
+#[test]
+fn chart_of_0_1_0_is_checked_and_drawn() {
+    for command in ["check", "draw"] {
+        let output = surus(&["chart", command], &sample("0.1.0", "chart.json"));
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[test]
+fn scenario_of_0_1_0_is_parsed() {
+    let text = fs::read_to_string(sample("0.1.0", "scenario.yaml")).expect("the file exists");
+    assert!(!Scenario::parse(&text).expect("a valid scenario").plan.faults.is_empty());
+    let old = "scenario: s\ncluster: {deed_ms_max: 7, deeds_fail: 8}\nstory:\n\
+               - {at_ms: 1, fault: {fail_deeds: {whom: leader, count: 1}}}\n\
+               - {at_ms: 2, fault: {hang_deeds: {whom: n1, count: 2}}}\n";
+    let new = old.replace("deed", "operation").replace("whom", "target");
+    let plan = |text: &str| Scenario::parse(text).expect("a valid scenario").plan;
+    assert_eq!(plan(old), plan(&new));
+}
+
+#[test]
+fn flags_of_0_1_0_are_hidden_aliases() {
+    for line in ["sim --dense --aloud --faults fail_deeds,hang_deeds", "what-if --aloud"] {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let output = surus(&arguments, Path::new("--help"));
+        let help = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{output:?}");
+        assert!(!["--dense", "--aloud", "_deeds"].iter().any(|old| help.contains(old)), "{help}");
+    }
+}
+
+#[test]
+fn dump_keeps_every_configuration_key_of_0_1_0() {
+    let dir = StateDir::unpack("0.1.0", "witness");
+    let config = serde_json::json!({
+        "scope": "golden",
+        "name": "witness",
+        "restapi": {"listen": format!("127.0.0.1:{}", free_ports(1)[0])},
+        "ctl": {"insecure": true},
+        "raft": {"data_dir": dir.path(""), "self_addr": "127.0.0.1:29542"},
+    });
+    fs::write(dir.path("surus.yml"), config.to_string()).expect("written");
+    let output = surus(&["dump", "--json", "-c"], &dir.path("surus.yml"));
+    let dump: Value = serde_json::from_slice(&output.stdout).expect("a dump");
+    assert_eq!(dump["config"]["ctl"]["insecure"], true);
+    for (name, section) in dir.dump()["config"].as_object().expect("an object") {
+        let Some(now) = dump["config"][name].as_object() else { continue };
+        for key in section.as_object().into_iter().flat_map(serde_json::Map::keys) {
+            assert!(now.contains_key(key), "{name}.{key}");
+        }
     }
 }

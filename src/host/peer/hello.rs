@@ -107,6 +107,14 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if oldest(newer) <= older.version {
         return Ok(());
     }
+    if older.version == 1 {
+        return Err(problem!(
+            "{} runs Surus 0.1.0, which cannot be upgraded node by node: stop all nodes, install \
+             the new version on each, then start them (see \"An upgrade of Surus\" in \
+             docs/operations.md)",
+            clip(&older.name)
+        ));
+    }
     Err(problem!(
         "{} speaks version {} of the protocol between nodes, and {} none before {}: upgrade surus on {}",
         clip(&older.name),

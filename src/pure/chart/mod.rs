@@ -117,6 +117,12 @@ impl Chart {
         source::parse(json)
     }
 
+    /// Reads a chart in the format of Surus 0.1.0, which has no `tags`. A final state is a failure
+    /// if it is named `failed`. Returns `None` if the chart has tags or is not sound.
+    pub(crate) fn parse_untagged(json: &str) -> Option<Chart> {
+        source::parse_untagged(json)
+    }
+
     /// The index of the state of this name.
     pub fn state(&self, name: &str) -> Option<usize> {
         self.states.iter().position(|row| row.name == name)

@@ -208,12 +208,25 @@ pub struct RestApi {
 }
 
 /// Section `ctl`: the operator's commands.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ctl {
     /// Credentials for the REST interface; those of `restapi` unless given here.
     pub authentication: Option<Credentials>,
     /// For interfaces that speak TLS.
     pub tls: ClientTls,
+}
+
+/// Repeats `tls.insecure` as `insecure`, because a dump never loses a key within one schema.
+impl Serialize for Ctl {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        use serde::ser::SerializeStruct;
+        let Ctl { authentication, tls } = self;
+        let mut fields = serializer.serialize_struct("Ctl", 3)?;
+        fields.serialize_field("authentication", authentication)?;
+        fields.serialize_field("insecure", &tls.insecure)?;
+        fields.serialize_field("tls", tls)?;
+        fields.end()
+    }
 }
 
 /// A name and a password for HTTP's basic authentication.

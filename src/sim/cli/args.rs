@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
 use crate::pure::problem::{Problem, problem};
@@ -28,7 +29,7 @@ pub struct SimArgs {
     #[arg(long, value_delimiter = ',', value_parser = kinds())]
     pub faults: Vec<String>,
     /// Short stories: a few faults that have to do with each other, within seconds
-    #[arg(long, conflicts_with = "scenario")]
+    #[arg(long, alias = "dense", conflicts_with = "scenario")]
     pub clustered: bool,
     /// Stories of a scenario file or a directory again, with other random numbers and another timing
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "clustered", "nodes", "faults"])]
@@ -49,7 +50,7 @@ pub struct SimArgs {
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Print every event of a run
-    #[arg(long)]
+    #[arg(long, alias = "aloud")]
     pub verbose: bool,
     /// Afterwards list the states and steps of the charts that no run has walked
     #[arg(long)]
@@ -73,8 +74,17 @@ pub fn duration(text: &str) -> Result<Duration, Problem> {
     parsed.ok_or_else(|| problem!("`{text}` is no time: write 90s, 10m or 1h30m"))
 }
 
-fn kinds() -> clap::builder::PossibleValuesParser {
-    DRAWN.iter().chain(&ADDED).copied().collect::<Vec<_>>().into()
+/// Fault names of Surus 0.1.0, each with its current name.
+const RENAMED: [(&str, &str); 2] =
+    [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
+
+fn kinds() -> impl TypedValueParser<Value = String> {
+    let current = DRAWN.iter().chain(&ADDED).map(|name| PossibleValue::new(*name));
+    let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
+    PossibleValuesParser::new(current.chain(former)).map(|name| {
+        let renamed = RENAMED.iter().find(|(former, _)| *former == name);
+        renamed.map_or(name, |(_, current)| (*current).to_owned())
+    })
 }
 
 impl SimArgs {

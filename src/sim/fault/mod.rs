@@ -18,31 +18,33 @@ pub use target::Target;
 /// time is followed by the fault that ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
+// The aliases are the names of Surus 0.1.0. rustfmt would spread each variant over several lines.
+#[rustfmt::skip]
 pub enum Fault {
     /// kill -9 of the daemon, and a new one after a while.
-    KillDaemon { target: Target, back_ms: Millis },
+    KillDaemon { #[serde(alias = "whom")] target: Target, back_ms: Millis },
     /// SIGSTOP, and SIGCONT after a while.
-    Freeze { target: Target, ms: Millis },
+    Freeze { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// SIGCONT.
     Thaw { node: usize },
     /// The host has no power.
-    PowerCut { target: Target, ms: Millis },
+    PowerCut { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// The host has power again.
     PowerBack { node: usize },
     /// PostgreSQL dies.
-    KillPostgres { target: Target },
+    KillPostgres { #[serde(alias = "whom")] target: Target },
     /// Nothing gets from the one to the other.
     CutOneWay { from: usize, to: usize, ms: Millis },
     /// Nothing gets to the host or from it.
-    Isolate { target: Target, ms: Millis },
+    Isolate { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// Every link of the host works again.
     MendNode { node: usize },
     /// Writes wait.
-    StickDisk { target: Target, ms: Millis },
+    StickDisk { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// Writes go on.
     Unstick { node: usize },
     /// The next record of the journal meets this.
-    Journal { target: Target, fate: JournalFate },
+    Journal { #[serde(alias = "whom")] target: Target, fate: JournalFate },
     /// The operator asks for a switchover.
     Switchover,
     /// The operator orders a switchover to this member so much later (0: at once), or a failover.
@@ -64,7 +66,7 @@ pub enum Fault {
     /// pause; a scenario's, never drawn.
     ReplaceLeader { target: Target },
     /// The operator stops the daemon, and starts it again after a while.
-    Stop { target: Target, ms: Millis },
+    Stop { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// The operator starts the daemon.
     Start { node: usize },
     /// The other site does not answer.
@@ -83,17 +85,17 @@ pub enum Fault {
     SitesChange { ms: Millis },
     /// The data directory is gone, and PostgreSQL with it; a scenario's, never drawn: it takes what
     /// was acknowledged with it, unless another copy has it.
-    LoseData { target: Target },
+    LoseData { #[serde(alias = "whom")] target: Target },
     /// PostgreSQL dies, and its data directory is moved away for a while; a scenario's, never drawn.
     MoveData { target: Target, ms: Millis },
     /// It is put back, unless something else lies there by now.
     PutDataBack { node: usize },
     /// The operator asks for a new copy.
-    Reinitialize { target: Target },
+    Reinitialize { #[serde(alias = "whom")] target: Target },
     /// The operator cancels the copy that is being made.
-    CancelBuild { target: Target },
+    CancelBuild { #[serde(alias = "whom")] target: Target },
     /// The operator asks for a restart of PostgreSQL.
-    Restart { target: Target },
+    Restart { #[serde(alias = "whom")] target: Target },
     /// Another program takes PostgreSQL's port as soon as that is free: no start succeeds. A scenario's,
     /// never drawn.
     TakePort { target: Target, ms: Millis },
@@ -101,26 +103,28 @@ pub enum Fault {
     /// A scenario's, never drawn.
     DelayReplay { target: Target, ms: Millis },
     /// The next operations that the node begins fail at once, whatever they are.
-    FailOperations { target: Target, count: u64 },
+    #[serde(alias = "fail_deeds")]
+    FailOperations { #[serde(alias = "whom")] target: Target, count: u64 },
     /// The next operations that the node begins hang, for up to a minute and a half.
-    HangOperations { target: Target, count: u64 },
+    #[serde(alias = "hang_deeds")]
+    HangOperations { #[serde(alias = "whom")] target: Target, count: u64 },
     /// The files are removed under a server that runs: it goes on for a while, on nothing.
-    RemoveData { target: Target },
+    RemoveData { #[serde(alias = "whom")] target: Target },
     /// The whole host is suspended.
-    Sleep { target: Target, ms: Millis },
+    Sleep { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// The suspended host goes on.
     Wake { node: usize },
     /// The state directory is lost: Raft log, founding record, journal. The daemon is back after a while.
-    WipeState { target: Target, ms: Millis },
+    WipeState { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// Another machine takes the host's place, with neither state nor data.
-    Replace { target: Target, ms: Millis },
+    Replace { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// The host is lost for good, and the operator removes the member; much later there is another
     /// machine under its name, with neither state nor data. A scenario's, never drawn.
     RemoveMember { target: Target, ms: Millis },
     /// The operator has the member removed, until it is.
     OrderRemoval { by: usize, id: u64 },
     /// Another cluster's data lies in the data directory, and may run there.
-    Stranger { target: Target, runs: bool },
+    Stranger { #[serde(alias = "whom")] target: Target, runs: bool },
     /// The other site is promoted by a mistake while this one leads.
     BothSitesWrite,
     /// The host is switched on for the first time so late; at the beginning of a story.

@@ -1,5 +1,6 @@
 //! The guard on a real PostgreSQL: nothing commits after the deadline, whatever became of the daemon.
 mod home;
+mod legacy;
 mod moved;
 mod process;
 mod signalled;
