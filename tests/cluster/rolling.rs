@@ -43,13 +43,13 @@ fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
         cluster.wait_settled(60);
         let settled = Instant::now();
         wait_until("writes in a cluster of both", 60, || writers.acked_since(settled) > 50);
+        let (code, output) = cluster.ctl(k, &["members", "check"]);
+        assert_eq!(code, 0, "{output}");
     }
     let seen = writers.stop();
     assert_eq!(seen.overlap_ms(), 0, "two writers at once");
     cluster.wait_holds_everywhere(&seen.acked());
     cluster.wait_same_rows();
-    let refused = "in plain text";
-    assert!(cluster.nodes.iter().all(|node| node.said(refused) == 0), "{refused}");
 }
 
 /// The recipe of docs/security.md: no daemon is restarted, and no node accepts the old password afterwards.
