@@ -46,17 +46,19 @@ pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId
     (answer * 2 > others().count()).then_some(id)
 }
 
-/// One of too many voters: a silent one first, and a witness last, which is there for its vote. Only a limit that the
-/// log names takes votes: those of the nodes' files may differ.
+/// Returns the voter that loses its vote while there are too many. A silent voter goes first. The
+/// lease holder goes last, and before it a witness, which exists only to vote.
+///
+/// This also reduces the voters of a new cluster. All founders vote at first, because the choice of
+/// the node that initializes the cluster must consider each of their data directories.
 fn beyond_the_limit(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<RaftId> {
-    let max = ctx.dynamic.voters_max?.max(1);
+    let max = ctx.voters_max().max(1);
     let holder = ctx.cluster.lease.as_ref().map(|lease| lease.holder);
-    let needed = |id: &RaftId| *id == ctx.own.id || Some(*id) == holder;
     let rank = |id: &RaftId| {
         let is_witness = ctx.cluster.members.get(id).is_some_and(|member| member.witness);
-        (gossip.answers(ctx, *id), is_witness, Reverse(*id))
+        (Some(*id) == holder, gossip.answers(ctx, *id), is_witness, Reverse(*id))
     };
-    let candidates = voters.iter().copied().filter(|id| !needed(id));
+    let candidates = voters.iter().copied().filter(|id| *id != ctx.own.id);
     candidates.filter(|_| voters.len() > max).min_by_key(rank)
 }
 
@@ -88,5 +90,23 @@ mod tests {
         assert_eq!(loser(&[4], None, 3), Some(4));
         assert_eq!(loser(&[], Some(2), 5), Some(2), "the operator's order");
         assert_eq!(loser(&[2, 3, 4], None, 3), None, "the rest would decide nothing");
+    }
+
+    #[test]
+    fn limit_in_the_file_applies_unless_the_dynamic_configuration_has_one() {
+        let loser = |voters, in_file, dynamic| {
+            let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+            let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });
+            (example.own.voters_max, example.dynamic.voters_max) = (in_file, dynamic);
+            let ctx = example.at(1_000);
+            superfluous(&ctx, &Raft::example(voters), &Gossip::with_answers(&ctx, &[2, 3, 4, 5, 6]))
+        };
+        assert_eq!([loser(6, 5, None), loser(5, 5, None)], [Some(6), None]);
+        assert_eq!(loser(6, 5, Some(7)), None);
+        assert_eq!(
+            [loser(3, 1, None), loser(2, 1, None)],
+            [Some(3), Some(2)],
+            "the holder is last"
+        );
     }
 }

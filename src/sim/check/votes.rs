@@ -13,6 +13,9 @@ pub fn wrong_vote(world: &World) -> Option<String> {
         return Some(format!("member {id} is no more, and has a vote"));
     }
     let most = core.dynamic().voters_max.unwrap_or(world.ctx.plan.voters_max);
+    if voters.len() > most {
+        return Some(format!("{} members vote, but voters_max is {most}", voters.len()));
+    }
     let has_none = |host: &&Host| !voters.contains(&host.raft_id);
     let without = world.hosts.iter().find(has_none).filter(|_| voters.len() < most)?;
     Some(format!("{} has no vote, and only {} of {most} are given", without.name, voters.len()))
