@@ -13,6 +13,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(scheduled(&body["scheduled_switchover"]));
     let own = &body["surus"];
     lines.extend(change_of_leader(&own["switchover"]));
+    lines.extend(own["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
     if let Some(leader) = own["resume_waits_for"].as_str() {
         lines.push(format!(
             " Resume waits for {leader}, which leads and whose PostgreSQL may run on: start its daemon, or make sure \
@@ -160,6 +161,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn footer_without_leader_names_the_reason() {
+        let body = serde_json::json!({"surus": {"no_leader": "waiting for n2"}});
+        assert_eq!(footers(&body), [" No leader: waiting for n2"]);
+    }
 
     /// Spec: WD-5, WD-13.
     #[test]

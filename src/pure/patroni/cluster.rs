@@ -186,6 +186,11 @@ fn own(snapshot: &Snapshot) -> Value {
     if let Some((phase, since)) = switchover_phase(snapshot) {
         own["switchover"] = json!({"phase": phase, "since": since});
     }
+    let cluster = &snapshot.view.cluster;
+    let undecided = cluster.decisions.last().filter(|decision| decision.winner.is_none());
+    if let Some(decision) = undecided.filter(|_| cluster.system_identifier().is_some()) {
+        own["no_leader"] = decision.reason.as_str().into();
+    }
     let second = pause::second_primaries(snapshot);
     if !second.is_empty() {
         own["parallel_primaries"] = second.iter().map(ToString::to_string).collect();

@@ -1,5 +1,6 @@
 //! The last leader's furthest position, as every member remembers it.
-use crate::pure::cluster::facts::Facts;
+use crate::pure::cluster::RaftId;
+use crate::pure::cluster::facts::{Facts, Phase};
 use crate::pure::cluster::last_leader::LastLeader;
 use crate::pure::cluster::state::ClusterState;
 use crate::pure::consensus::context::Context;
@@ -11,6 +12,8 @@ use crate::pure::consensus::context::Context;
 pub struct LeaderSeen {
     last: LastLeader,
     timeline: u32,
+    /// The epoch and the holder of a lease under which a crashed primary has not started yet.
+    recovering: Option<(u64, RaftId)>,
 }
 
 impl LeaderSeen {
@@ -24,10 +27,22 @@ impl LeaderSeen {
         self.last.binding(cluster)
     }
 
+    /// Returns true if the last lease ended while this member was restarting its crashed primary.
+    pub fn failed_to_recover(&self, cluster: &ClusterState, id: RaftId) -> bool {
+        self.recovering == Some((cluster.epoch, id))
+    }
+
     /// Remembers how far the holder is, for judging lag when it is gone.
     pub fn note(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
+        }
+        if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
+            if facts.is_writable() {
+                self.recovering = None;
+            } else if facts.phase == Phase::Recovering {
+                self.recovering = Some((ctx.cluster.epoch, facts.raft_id));
+            }
         }
         let Some(sql) = &facts.sql else { return };
         // A leader that writes may do so by an entry that this node has not applied yet.
@@ -66,7 +81,7 @@ mod tests {
 
     fn seen(epoch: u64, on: u32, at: u64) -> LeaderSeen {
         let last = LastLeader { epoch, on, at: Lsn(at), left: None };
-        LeaderSeen { last, timeline: 0 }
+        LeaderSeen { last, ..LeaderSeen::default() }
     }
 
     #[test]

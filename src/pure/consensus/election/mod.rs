@@ -1,11 +1,13 @@
 //! The election of the next holder: fresh positions are collected, and one entry decides. It holds
 //! the grant, its epoch, and a verdict per member.
 //!
-//! `decide` ranks what was collected, `leader_seen` remembers how far the last leader was, and
-//! `initializer` chooses while the cluster does not exist yet.
+//! `decide` ranks what was collected, `leader_seen` remembers how far the last leader was,
+//! `starting` waits for a member with more WAL, and `initializer` chooses while the cluster does
+//! not exist yet.
 mod decide;
 mod initializer;
 mod leader_seen;
+mod starting;
 
 use std::collections::BTreeSet;
 
@@ -13,14 +15,14 @@ pub use decide::{another_can_lead, next_leader};
 pub use initializer::{Choice, Creation};
 pub use leader_seen::LeaderSeen;
 
+use self::starting::StartWait;
 use super::context::Context;
 use super::gossip::Gossip;
 use super::io::Outbox;
 use super::message::PeerMessage;
 use crate::pure::cluster::command::Command;
 use crate::pure::cluster::eligibility::may_lead;
-use crate::pure::cluster::facts::{DataDirectory, Facts};
-use crate::pure::cluster::state::{Decision, Status, Verdict};
+use crate::pure::cluster::state::{Decision, Verdict};
 use crate::pure::cluster::{Millis, RaftId};
 
 /// Time for which fresh positions are waited for: doubled while a member does not answer, up to the
@@ -35,8 +37,6 @@ const FURTHEST_MS: Millis = 2000;
 const NAMED_MS: Millis = 2000;
 /// Synchronous standbys that have answered, and still stream from the last leader, are waited for this long at most.
 const DETACH_MS: Millis = 1000;
-/// The last leader, which stopped in good order, is waited for this long at most while its PostgreSQL starts.
-const LAST_LEADER_MS: Millis = 5000;
 /// A decision without a winner is taken again after this long, or when a fact changed.
 const AGAIN_MS: Millis = 1000;
 /// A proposal that was not applied is repeated after this long.
@@ -52,6 +52,7 @@ pub struct Election {
     collected_at: Option<Millis>,
     /// The verdicts of the last decision without a winner, and its time.
     last_outcome: Option<(String, Millis)>,
+    start_wait: StartWait,
 }
 
 /// A round of questions for fresh positions.
@@ -94,6 +95,7 @@ impl Election {
             proposed_at: None,
             collected_at: None,
             last_outcome: None,
+            start_wait: StartWait::default(),
         }
     }
 
@@ -103,6 +105,7 @@ impl Election {
         self.ask_ms = ASK_MS;
         self.collected_at = None;
         self.last_outcome = None;
+        self.start_wait = StartWait::default();
     }
 
     /// The time at which the positions for the last decision were there; `None`: nothing is elected.
@@ -167,11 +170,6 @@ impl Election {
         if ctx.now < asking.since + DETACH_MS && present.any(|id| streams(*id)) {
             return false;
         }
-        let able = |id: &RaftId| may_lead(ctx.cluster.members.get(id)?, gossip.facts_of(*id)).ok();
-        let able = asking.answered.intersection(&reachable).filter_map(able);
-        if ctx.now < asking.since + LAST_LEADER_MS && awaits_the_last_leader(ctx, able) {
-            return false;
-        }
         let late = ctx.now >= asking.until && !asking.lacks_the_furthest(ctx, gossip);
         let all = asking.waits_for.is_empty();
         self.ask_ms = match (all, late) {
@@ -206,7 +204,10 @@ impl Election {
         let answered = self.asking.take().map(|asking| asking.answered).unwrap_or_default();
         self.proposed_at = None;
         self.collected_at = Some(ctx.now);
-        decide::decide(ctx, gossip, seen, &answered)
+        let (winner, mut decision) = decide::decide(ctx, gossip, seen, &answered);
+        let wait = &mut self.start_wait;
+        let winner = winner.filter(|id| !wait.delays(ctx, (gossip, seen), *id, &mut decision));
+        (winner, decision)
     }
 
     /// The entry that no member is eligible; `None` when the last one gave the same reasons.
@@ -227,26 +228,6 @@ fn question(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (
     } else {
         gossip.send(ctx, out, id, PeerMessage::Ask { round });
     }
-}
-
-/// The last leader stopped in good order, is back and starts its PostgreSQL, and none of the others that answer has all
-/// that it had. After a stop of all nodes at once it alone may have the last commits. Only members that may lead are
-/// `able`: what another one has is lost, and it would be waited for in vain.
-fn awaits_the_last_leader<'a>(
-    ctx: &Context,
-    able: impl Iterator<Item = &'a Facts> + Clone,
-) -> bool {
-    let Status { optime, timeline } = ctx.cluster.status;
-    let led_last = |facts: &Facts| match &facts.data {
-        DataDirectory::Present { timeline: on, lsn, was_primary: true, clean: true, .. } => {
-            (*on, *lsn) == (timeline, optime)
-        }
-        _ => false,
-    };
-    let starts = |facts: &Facts| facts.sql.is_none() && led_last(facts);
-    let has_all = |facts: &Facts| facts.sql.as_ref().is_some_and(|sql| sql.position() >= optime);
-    let is_free = ctx.cluster.order_in_force().is_none();
-    is_free && able.clone().any(starts) && !able.clone().any(has_all)
 }
 
 /// The member that is to lead by the order in force.

@@ -1,6 +1,5 @@
-use serde_json::json;
-
 use super::*;
+use crate::pure::cluster::facts::Facts;
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::pure::consensus::context::Example;
@@ -159,49 +158,6 @@ fn a_standby_that_still_streams_is_waited_for() {
     };
     assert!(!is_over((1_000, 0)), "it is asked now");
     assert_eq!([(1_001, 30), (1_999, 29), (2_000, 29)].map(is_over), [true, false, true]);
-}
-
-/// All nodes were stopped at once. A standby was up first and led, without the commits of the leader's last moment.
-/// What a member with `nofailover` has is lost as well, and as the last leader it leads no more. Promise P2.
-#[test]
-fn the_last_leader_is_waited_for_where_it_alone_has_everything() {
-    let members = [1, 2].map(|id| (id, Member::default())).into();
-    let status = Status { optime: Lsn(700), timeline: 3 };
-    let example = Example::of(ClusterState { members, status, ..ClusterState::default() });
-    let is_over_beside = |never_leads: RaftId, now, standby_at, ended_at| {
-        let (mut election, mut gossip) = (Election::new(0), Gossip::new(1));
-        let (ctx, mut out) = (example.at(1_000), Outbox::default());
-        gossip.greeted(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
-        assert!(!election.has_collected(&ctx, &mut gossip, &mut out), "they are asked now");
-        let receive_lsn = Lsn(standby_at);
-        let sql = Some(SqlFacts { in_recovery: true, receive_lsn, ..SqlFacts::default() });
-        let data = DataDirectory::Present {
-            system_identifier: "7".into(),
-            timeline: 3,
-            lsn: Lsn(ended_at),
-            was_primary: true,
-            clean: true,
-        };
-        let answer = |raft_id, name: &str| Facts {
-            raft_id,
-            name: name.into(),
-            round: 1,
-            has_postgres: true,
-            tags: (&json!({ "nofailover": raft_id == never_leads })).into(),
-            ..Facts::default()
-        };
-        let standby = Facts { sql, ..answer(1, "n1") };
-        let leader = Facts { data, ..answer(2, "n2") };
-        gossip.receive(&ctx, &mut out, standby.into());
-        gossip.receive(&ctx, &mut out, leader.into());
-        election.has_collected(&example.at(now), &mut gossip, &mut out)
-    };
-    let is_over = |now, standby_at, ended_at| is_over_beside(0, now, standby_at, ended_at);
-    assert_eq!([1_001, 5_999, 6_000].map(|now| is_over(now, 699, 700)), [false, false, true]);
-    assert!(is_over(1_001, 700, 700), "the standby has it, too");
-    assert!(is_over(1_001, 699, 600), "another one has led since");
-    assert!(!is_over_beside(1, 1_001, 700, 700), "that standby is never promoted");
-    assert!(is_over_beside(2, 1_001, 699, 700), "nor is the last leader");
 }
 
 #[test]

@@ -1,0 +1,166 @@
+//! Delays a grant while a member with more WAL than the best candidate is starting PostgreSQL.
+//!
+//! Such a member cannot be ranked until PostgreSQL accepts connections. Promoting another member in
+//! the meantime would rewind it and discard its commits, although nothing has failed.
+use super::leader_seen::LeaderSeen;
+use crate::pure::cluster::eligibility::{Kept, may_lead};
+use crate::pure::cluster::facts::{DataDirectory, Facts};
+use crate::pure::cluster::state::{Decision, Member, Status};
+use crate::pure::cluster::timelines::Timelines;
+use crate::pure::cluster::{Millis, RaftId};
+use crate::pure::config::SynchronousMode;
+use crate::pure::consensus::context::Context;
+use crate::pure::consensus::gossip::Gossip;
+use crate::pure::postgres::state::PgState;
+
+/// Time that a running daemon gets to inspect its data directory and launch PostgreSQL.
+const LAUNCH_MS: Millis = 5000;
+
+/// The wait for starting members within one election.
+#[derive(Default)]
+pub struct StartWait {
+    since: Option<Millis>,
+}
+
+/// A member that is worth waiting for.
+struct Awaited<'a> {
+    name: &'a str,
+    /// Its control file proves that it has more WAL. Otherwise that is unknown until it runs.
+    is_proven: bool,
+    /// The longest wait for it, counted from the beginning of the wait.
+    limit_ms: Millis,
+}
+
+impl StartWait {
+    /// Returns true if the grant to `winner` must wait, and then rewrites `decision` with the reason.
+    /// An operator's order is never delayed. A standby cluster can fetch missing WAL again.
+    pub fn delays(
+        &mut self,
+        ctx: &Context,
+        (gossip, seen): (&Gossip, &LeaderSeen),
+        winner: RaftId,
+        decision: &mut Decision,
+    ) -> bool {
+        if ctx.cluster.order_in_force().is_some() || ctx.cluster.only_follows(ctx.dynamic) {
+            return false;
+        }
+        let Some(best) = Best::new(ctx, gossip, seen, winner) else { return false };
+        let others = ctx.cluster.members.iter().filter(|(id, _)| **id != winner);
+        let awaited = others.filter_map(|(id, member)| best.awaits(*id, member));
+        let Some(awaited) = awaited.max_by_key(|it| (it.limit_ms, it.is_proven)) else {
+            return false;
+        };
+        let name = awaited.name;
+        if ctx.now >= *self.since.get_or_insert(ctx.now) + awaited.limit_ms {
+            decision.reason.push_str(&format!("; {name} did not start in time"));
+            return false;
+        }
+        let has = if awaited.is_proven { "has" } else { "may have" };
+        let cause = format!("{name}, which {has} more WAL and is starting");
+        decision.winner = None;
+        decision.reason = format!(
+            "waiting for {cause}, for at most {} s (primary_start_timeout); `surus ctl failover` \
+             ends the wait and discards that WAL",
+            ctx.dynamic.primary_start_timeout_ms / 1000
+        );
+        for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome == "chosen") {
+            verdict.outcome = String::from("eligible");
+            verdict.rule = format!("waits for {cause}");
+        }
+        true
+    }
+}
+
+/// The best candidate, and what is needed to compare a starting member with it.
+struct Best<'a> {
+    ctx: &'a Context<'a>,
+    gossip: &'a Gossip,
+    seen: &'a LeaderSeen,
+    timelines: Timelines,
+    position: Kept,
+    is_last_primary: bool,
+}
+
+impl<'a> Best<'a> {
+    fn new(
+        ctx: &'a Context<'a>,
+        gossip: &'a Gossip,
+        seen: &'a LeaderSeen,
+        winner: RaftId,
+    ) -> Option<Best<'a>> {
+        let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
+        let sql = gossip.facts_of(winner)?.sql.as_ref()?;
+        let position = timelines.kept(sql.timeline, sql.position())?;
+        let is_last_primary = last_primary(ctx) == ctx.name_of(winner);
+        Some(Best { ctx, gossip, seen, timelines, position, is_last_primary })
+    }
+
+    fn awaits(&self, id: RaftId, member: &'a Member) -> Option<Awaited<'a>> {
+        let ctx = self.ctx;
+        if !self.gossip.is_reachable(ctx, id) || !self.could_be_chosen(id, member) {
+            return None;
+        }
+        let (name, timeout_ms) = (member.name.as_str(), ctx.dynamic.primary_start_timeout_ms);
+        let launch_ms = LAUNCH_MS.min(timeout_ms);
+        let is_inspected = |facts: &Facts| facts.data != DataDirectory::Unknown;
+        if !self.gossip.facts_of(id).is_some_and(is_inspected) {
+            let may_have_more = self.is_cold_start() && self.may_lack_commits();
+            return may_have_more.then_some(Awaited {
+                name,
+                is_proven: false,
+                limit_ms: launch_ms,
+            });
+        }
+        let facts = may_lead(member, self.gossip.recent(ctx, id)).ok()?;
+        let DataDirectory::Present { system_identifier, timeline, lsn, clean, .. } = &facts.data
+        else {
+            return None;
+        };
+        if ctx.cluster.system_identifier().is_some_and(|ours| ours != system_identifier.as_str()) {
+            return None;
+        }
+        let limit_ms = match facts.state {
+            PgState::Starting | PgState::Restarting => timeout_ms,
+            PgState::Stopped if *clean || self.is_cold_start() => launch_ms,
+            _ => return None,
+        };
+        let is_proven = self.timelines.kept(*timeline, *lsn)? > self.position;
+        // After a crash, the control file gives only a lower bound for the end of the WAL.
+        let is_exact = *clean || ctx.cluster.status == Status { optime: *lsn, timeline: *timeline };
+        let may_be_ahead = last_primary(ctx) == Some(name) || self.is_cold_start();
+        let may_have_more = !is_exact && may_be_ahead && self.may_lack_commits();
+        (is_proven || may_have_more).then_some(Awaited { name, is_proven, limit_ms })
+    }
+
+    /// Returns false for a member that is refused once it runs, or that has used up its time.
+    fn could_be_chosen(&self, id: RaftId, member: &Member) -> bool {
+        let (cluster, name) = (self.ctx.cluster, &member.name);
+        let sync = cluster.sync.as_ref().filter(|_| self.is_synchronous());
+        !member.witness
+            && sync.is_none_or(|sync| sync.leader == *name || sync.sync_standby.contains(name))
+            && !cluster.removing.contains_key(&id)
+            && !cluster.is_outside_failsafe(id, None)
+            && !self.seen.failed_to_recover(cluster, id)
+    }
+
+    fn is_synchronous(&self) -> bool {
+        self.ctx.dynamic.synchronous_mode != SynchronousMode::Off && self.ctx.cluster.sync.is_some()
+    }
+
+    /// The last primary and an eligible synchronous standby have every acknowledged commit.
+    fn may_lack_commits(&self) -> bool {
+        !self.is_last_primary && !self.is_synchronous()
+    }
+
+    /// All daemons were restarted, so no member remembers how far the last primary was.
+    fn is_cold_start(&self) -> bool {
+        self.seen.last_leader(self.ctx.cluster).epoch == 0
+    }
+}
+
+fn last_primary<'a>(ctx: &Context<'a>) -> Option<&'a str> {
+    ctx.cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref())
+}
+
+#[cfg(test)]
+mod tests;
