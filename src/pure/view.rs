@@ -50,7 +50,7 @@ pub struct View {
 pub struct Heard {
     /// The facts as the member sent them.
     pub facts: Shared<Facts>,
-    /// Their arrival, on this node's clock.
+    /// Arrival of the last facts that came directly from the member, on this node's clock.
     pub heard_at: Millis,
 }
 
@@ -156,7 +156,8 @@ pub struct PeerView {
     pub connected: bool,
     /// The last index that it has replicated; `None` unless this node is the arbiter.
     pub matched: Option<u64>,
-    /// Arrival of its latest facts, on this node's clock; `None`: none arrived.
+    /// Arrival of its latest facts, on this node's clock; `None`: none arrived. It is later than
+    /// [`Heard::heard_at`] if the arbiter relayed them.
     pub last_heard: Option<Millis>,
 }
 

@@ -1,5 +1,6 @@
 //! The version of Surus since which each command exists. A member that reads an entry which it does not know
 //! stops; so none is proposed before every member knows it (CON-21, CON-22).
+use super::RaftId;
 use super::command::Command;
 use super::state::{ClusterState, Member};
 use crate::pure::problem::{Problem, problem};
@@ -21,6 +22,8 @@ const EVENTS: Version = [0, 2, 0];
 const REPLACEMENTS: Version = [0, 2, 0];
 /// The first version that removes a member which still answers.
 const LIVE_REMOVALS: Version = [0, 2, 0];
+/// The first version that reads messages about the links between members.
+const PROBES: Version = [0, 3, 0];
 
 impl Command {
     /// The first version that can read this command; `None`: all can. A new command names its version
@@ -70,6 +73,11 @@ impl Member {
 }
 
 impl ClusterState {
+    /// Returns true if this member's version reads messages about links.
+    pub(crate) fn answers_probes(&self, id: RaftId) -> bool {
+        self.members.get(&id).is_some_and(|member| version(&member.version) >= PROBES)
+    }
+
     /// Checks that every member can read this command.
     ///
     /// # Errors

@@ -48,6 +48,8 @@ pub enum ConsensusEvent {
     BecameArbiter { term: u64 },
     /// This node stepped down, because its log has not been written for too long.
     SteppedDown,
+    /// The arbiter cannot reach a live member, and transfers Raft leadership to a voter that can.
+    LinkFailed { member: String, successor: String },
     /// All entries that were committed in this node's earlier life are applied again.
     Replayed { index: u64 },
     /// An entry was applied for the first time, and changed the state.
@@ -91,6 +93,11 @@ impl fmt::Display for ConsensusEvent {
             SteppedDown => {
                 f.write_str("stops being the arbiter: its log has not been written for too long")
             }
+            LinkFailed { member, successor } => write!(
+                f,
+                "cannot reach {member}, but {successor} can; transferring the arbiter role to \
+                 {successor}; check the network between this node and {member}"
+            ),
             Replayed { index } => write!(f, "knows again what was agreed on up to entry {index}"),
             Applied { index, command } => write!(f, "entry {index} applied: {}", Summary(command)),
             Refused { index, command, why } => {

@@ -1,5 +1,5 @@
 //! The way of each input to the parts that it concerns; the work that it makes due follows.
-use raft::eraftpb::Message;
+use raft::eraftpb::{Message, MessageType};
 
 use super::admission::asked_to_join;
 use super::context::Context;
@@ -56,6 +56,7 @@ impl Consensus {
         if self.holder.promise_ends(ctx.now) {
             self.joining.promise_ended(&mut self.out);
         }
+        self.check_links();
     }
 
     fn greeted(&mut self, greeting: Greeting) {
@@ -174,6 +175,13 @@ impl Consensus {
             return;
         }
         self.gossip.note_answer(ctx.now, from);
+        // Any other message, such as a vote request, proves only one direction of the link.
+        let responses = [MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse];
+        if let Some(arbiter) = &mut self.arbiter
+            && responses.contains(&message.get_msg_type())
+        {
+            arbiter.membership.reach.note_response(ctx.now, from);
+        }
         if let Err(rejection) = self.raft.step(ctx.now, from, message) {
             self.out.note_once(ConsensusEvent::MessageRejected { rejection });
         }
@@ -254,6 +262,7 @@ impl Consensus {
                     self.targets.book_changed();
                 }
             }
+            PeerMessage::Link(message) => self.link_message(from, message),
             PeerMessage::Ask { round } => self.gossip.asked(&mut self.out, Some(from), round),
             PeerMessage::Join { id, member, key, token } => {
                 let ctx = context_of!(self);

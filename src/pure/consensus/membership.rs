@@ -10,6 +10,7 @@ use super::gossip::Gossip;
 use super::io::Outbox;
 use super::lease;
 use super::raft::Raft;
+use super::reach::Reach;
 use super::removal::carry_out_removal;
 use super::votes;
 use crate::pure::cluster::command::Command;
@@ -29,6 +30,10 @@ pub struct Membership {
     leaving: BTreeMap<RaftId, Millis>,
     /// Voters that do not answer, and since when.
     silent: BTreeMap<RaftId, Millis>,
+    /// The members that this node and the other voters reach.
+    pub(super) reach: Reach,
+    /// The time of the last transfer that was caused by a failed link.
+    rerouted_at: Option<Millis>,
 }
 
 /// The parts that a step of housekeeping may read and change.
@@ -51,6 +56,8 @@ impl Membership {
             step_at: now,
             leaving: BTreeMap::new(),
             silent: BTreeMap::new(),
+            reach: Reach::new(now),
+            rerouted_at: None,
         }
     }
 
@@ -107,6 +114,7 @@ impl Membership {
     pub fn keep(&mut self, ctx: &Context, tools: &mut Tools, holds: bool) {
         self.check_leave_requests(ctx, tools);
         self.note_silence(ctx, tools);
+        self.transfer_around_failed_link(ctx, tools);
         if !ctx.role.is_settled || ctx.now < self.step_at + STEP_MS {
             return;
         }
@@ -182,12 +190,32 @@ impl Membership {
         ctx.now >= self.transfer_at + TRANSFER_REST_MS
     }
 
+    /// Transfers leadership to a voter that reaches a member which this node does not. The first
+    /// attempt does not wait for [`TRANSFER_REST_MS`], because the lease may be running out.
+    fn transfer_around_failed_link(&mut self, ctx: &Context, tools: &mut Tools) {
+        let Some(member) = self.reach.cut_off_member(ctx) else { return };
+        let is_too_soon = self.rerouted_at.is_some_and(|at| ctx.now < at + TRANSFER_REST_MS);
+        if is_too_soon || !ctx.role.is_settled || tools.raft.is_busy() {
+            return;
+        }
+        let voters = tools.raft.voters();
+        let Some(to) = successor(ctx, tools, |id| self.reach.is_better(ctx, voters, id)) else {
+            return;
+        };
+        let name = |id: RaftId| ctx.name_of(id).unwrap_or_default().to_owned();
+        tools.out.note(ConsensusEvent::LinkFailed { member: name(member), successor: name(to) });
+        self.rerouted_at = Some(ctx.now);
+        self.hand_over_to(ctx, tools.raft, to);
+    }
+
     /// The holder's death should not also cost an election: another voter arbitrates, if it can.
+    /// A voter with a failed link is not chosen, because it would transfer leadership back.
     fn transfer_away_from_holder(&mut self, ctx: &Context, tools: &mut Tools) {
         let lease = ctx.cluster.lease.as_ref();
         let leads = lease.is_some_and(|l| l.holder == ctx.own.id && l.purpose == Purpose::Lead);
         if leads && self.has_rested(ctx) && tools.raft.voters().len() > 2 {
-            self.hand_arbitration_over(ctx, tools);
+            let best = successor(ctx, tools, |id| self.reach.is_as_good(ctx, id));
+            self.transfer(ctx, tools, best);
         }
     }
 
@@ -214,28 +242,38 @@ impl Membership {
         raft.group_mut().into_iter().for_each(|group| group.transfer_to(to));
     }
 
-    /// Transfers Raft's leadership to the best other voter: a witness first, then by reach.
+    /// Transfers Raft leadership to the best other voter.
     fn hand_arbitration_over(&mut self, ctx: &Context, tools: &mut Tools) {
-        let gossip = tools.gossip;
-        let Some(group) = tools.raft.group_mut() else { return };
-        let last = group.log().last().0;
-        let holder = ctx.cluster.lease.as_ref().map(|l| l.holder);
-        let best = group
-            .voters()
-            .iter()
-            .copied()
-            .filter(|id| *id != ctx.own.id && gossip.is_connected(*id))
-            .filter(|id| group.progress(*id).is_some_and(|(at, recent)| recent && at == last))
-            .filter(|id| !gossip.is_leaving(*id) && !ctx.cluster.is_without_vote(*id))
-            .max_by_key(|id| {
-                let witness = ctx.cluster.members.get(id).is_some_and(|m| m.witness);
-                (Some(*id) != holder, witness, *id)
-            });
-        if let Some(id) = best {
+        let best = successor(ctx, tools, |_| true);
+        self.transfer(ctx, tools, best);
+    }
+
+    fn transfer(&mut self, ctx: &Context, tools: &mut Tools, to: Option<RaftId>) {
+        if let (Some(id), Some(group)) = (to, tools.raft.group_mut()) {
             self.transfer_at = ctx.now;
             group.transfer_to(id);
         }
     }
+}
+
+/// Returns the best other voter that has the whole log and `is_suitable`. A witness is preferred,
+/// and the lease holder comes last.
+fn successor(ctx: &Context, tools: &Tools, is_suitable: impl Fn(RaftId) -> bool) -> Option<RaftId> {
+    let (gossip, group) = (tools.gossip, tools.raft.group()?);
+    let last = group.log().last().0;
+    let holder = ctx.cluster.lease.as_ref().map(|l| l.holder);
+    group
+        .voters()
+        .iter()
+        .copied()
+        .filter(|id| *id != ctx.own.id && gossip.is_connected(*id))
+        .filter(|id| group.progress(*id).is_some_and(|(at, recent)| recent && at == last))
+        .filter(|id| !gossip.is_leaving(*id) && !ctx.cluster.is_without_vote(*id))
+        .filter(|id| is_suitable(*id))
+        .max_by_key(|id| {
+            let witness = ctx.cluster.members.get(id).is_some_and(|m| m.witness);
+            (Some(*id) != holder, witness, *id)
+        })
 }
 
 /// A member whose state directory is gone came back under a new id: its former self goes.

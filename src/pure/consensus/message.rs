@@ -1,5 +1,6 @@
 //! Messages between nodes beside Raft's own. JSON on the wire.
 mod greeting;
+mod link;
 
 use std::collections::BTreeMap;
 
@@ -7,6 +8,7 @@ use raft::eraftpb::{ConfState, Snapshot};
 use serde::{Deserialize, Serialize};
 
 pub use self::greeting::{FoundingStatus, Greeting, HeardOf};
+pub use self::link::{LinkMessage, ProbeId};
 use super::lease::arithmetic::{Ack, Nonce};
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::facts::Facts;
@@ -172,6 +174,8 @@ pub enum PeerMessage {
     Genesis(Genesis),
     /// The members that the sender knows.
     Book(Book),
+    /// A test of the links between members, or a report relayed around a failed link.
+    Link(LinkMessage),
 }
 
 impl From<Ack> for PeerMessage {
@@ -224,6 +228,7 @@ impl PeerMessage {
             | PeerMessage::Promised { .. }
             | PeerMessage::Ask { .. }
             | PeerMessage::Book(_)
+            | PeerMessage::Link(_)
             | PeerMessage::Leave { .. } => false,
         }
     }

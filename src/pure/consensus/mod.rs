@@ -4,8 +4,8 @@
 //! arbiter. The host and the simulator both drive it through [`io::Input`] and carry out its
 //! [`io::Output`]s, which [`io::Step::persist`] gives out. It is made of parts; each owns its
 //! fields, reads the rest through a [`context::Context`], and puts its outputs into an
-//! [`io::Outbox`]. This file, `input`, `drive` and `renewal` are the only ones that see all of
-//! them, and decide nothing themselves.
+//! [`io::Outbox`]. This file, `input`, `drive`, `links` and `renewal` are the only ones that see
+//! all of them, and decide nothing themselves.
 mod admission;
 mod apply;
 mod arbiter;
@@ -25,12 +25,15 @@ mod input;
 pub mod io;
 mod joining;
 pub mod lease;
+mod links;
 pub mod log;
 mod membership;
 pub mod message;
 pub mod message_filter;
 pub mod quorum_loss;
 mod raft;
+mod reach;
+mod relayed;
 mod removal;
 mod renewal;
 mod requests;
@@ -52,6 +55,7 @@ use group::Group;
 use io::{Options, Outbox};
 use joining::Joining;
 use lease::Holder;
+use relayed::Relayed;
 use requests::Requests;
 use targets::Targets;
 use view::Shown;
@@ -78,6 +82,8 @@ pub struct Consensus {
     joining: Joining,
     /// Greetings, facts and books of the peers.
     gossip: Gossip,
+    /// Reports of members that only the arbiter reaches.
+    relayed: Relayed,
     /// The own requests to the group.
     requests: Requests,
     targets: Targets,
@@ -127,6 +133,7 @@ impl Consensus {
             agreed: Agreed::default(),
             joining,
             gossip: Gossip::new(id),
+            relayed: Relayed::default(),
             requests: Requests::default(),
             targets: Targets::default(),
             holder: Holder::new(&options.founding_record, now),
@@ -297,6 +304,7 @@ impl Consensus {
             now,
             raft: &self.raft,
             gossip: &self.gossip,
+            relayed: &self.relayed,
             joining: &self.joining,
             holder: &self.holder,
             arbiter: self.arbiter.as_ref().map(|arbiter| &arbiter.lease),

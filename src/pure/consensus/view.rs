@@ -4,6 +4,7 @@ use super::gossip::Gossip;
 use super::joining::Joining;
 use super::lease;
 use super::raft::Raft;
+use super::relayed::Relayed;
 use crate::pure::cluster::Millis;
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::state::Member;
@@ -19,6 +20,8 @@ pub struct Shown<'a> {
     pub raft: &'a Raft,
     /// Greetings and facts of the peers.
     pub gossip: &'a Gossip,
+    /// Reports of members that only the arbiter reaches.
+    pub relayed: &'a Relayed,
     /// The way into a cluster.
     pub joining: &'a Joining,
     /// The lease from below.
@@ -36,7 +39,7 @@ impl Shown<'_> {
             cluster: self.ctx.cluster.clone(),
             raft: self.raft_view(),
             lease: self.lease_view(),
-            facts: self.gossip.received().clone(),
+            facts: self.relayed.merged_with(self.gossip.received()),
             another_can_lead,
             is_returning,
             joining: self.joining.waits_for(),
@@ -93,7 +96,12 @@ impl Shown<'_> {
             addr: member.raft_addr.clone(),
             connected: self.gossip.is_connected(*id),
             matched: self.raft.group().and_then(|g| g.progress(*id)).map(|(at, _)| at),
-            last_heard: self.gossip.received().get(id).map(|h| h.heard_at),
+            last_heard: self
+                .gossip
+                .received()
+                .get(id)
+                .map(|h| h.heard_at)
+                .max(self.relayed.heard_at(*id)),
         };
         self.ctx
             .cluster

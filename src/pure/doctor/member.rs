@@ -12,7 +12,7 @@ const HELD_MAX: u64 = 1 << 30;
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = Vec::new();
     for (id, member, heard) in snapshot.members() {
-        let here = match heard.filter(|_| snapshot.is_connected(id)) {
+        let here = match heard.filter(|_| snapshot.is_connected(id) || snapshot.is_relayed(id)) {
             None => vec![silent(snapshot, &member.name)],
             Some(heard) => of_facts(snapshot, &heard.facts),
         };

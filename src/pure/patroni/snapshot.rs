@@ -240,9 +240,19 @@ impl<'a> Snapshot<'a> {
         named.max_by_key(|id| self.answers(*id))
     }
 
-    /// Connected, with facts that are not old; this node itself always.
+    /// Returns true if this node has no working link to the member, but the arbiter has relayed a
+    /// report from it within the last ttl.
+    pub(crate) fn is_relayed(&self, id: RaftId) -> bool {
+        let direct = self.view.facts.get(&id).map(|heard| heard.heard_at);
+        let peer = self.view.raft.peers.iter().find(|peer| peer.id == id);
+        let relayed = peer.and_then(|peer| peer.last_heard).filter(|at| Some(*at) > direct);
+        relayed.is_some_and(|at| at.saturating_add(self.dynamic.ttl_ms) > self.now)
+    }
+
+    /// Returns true for this node, for a connected member with a current report, and for a member
+    /// whose report the arbiter relays.
     pub fn answers(&self, id: RaftId) -> bool {
-        if id == self.view.own_id {
+        if id == self.view.own_id || self.is_relayed(id) {
             return true;
         }
         let connected = self.view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
@@ -258,7 +268,7 @@ impl<'a> Snapshot<'a> {
     pub fn heard(&self, id: RaftId) -> Option<&'a Heard> {
         let heard = self.view.facts.get(&id)?;
         let young = heard.is_current(self.now, self.dynamic.ttl_ms);
-        (young || id == self.view.own_id).then_some(heard)
+        (young || id == self.view.own_id || self.is_relayed(id)).then_some(heard)
     }
 }
 

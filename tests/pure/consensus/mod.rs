@@ -4,12 +4,13 @@ mod alone;
 mod arbiter;
 mod founding;
 mod lease;
+mod links;
 mod members;
 mod tokens;
 mod versions;
 mod votes;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use surus::pure::cluster::command::Command;
 use surus::pure::cluster::facts::{DataDirectory, Facts};
@@ -43,6 +44,10 @@ struct Net {
     later: Vec<(u64, usize, Input)>,
     /// Only what Raft says itself is lost.
     raft_is_cut: bool,
+    /// Messages from the first node to the second are lost.
+    cut: Vec<(usize, usize)>,
+    /// The nodes to which a message about links was sent.
+    link_receivers: BTreeSet<usize>,
 }
 
 fn facts(i: usize) -> Facts {
@@ -101,6 +106,8 @@ impl Net {
             talkative: None,
             later: vec![],
             raft_is_cut: false,
+            cut: vec![],
+            link_receivers: BTreeSet::new(),
         };
         for i in 0..n {
             net.queue.push_back((i, Input::Local(Box::new(facts(i)))));
@@ -167,7 +174,12 @@ impl Net {
     fn carry_out(&mut self, i: usize, out: Vec<Output>) {
         let id = 100 + i as u64;
         for output in out {
+            if let Output::SendPeer { addr, message: PeerMessage::Link(_) } = &output {
+                self.link_receivers.insert(Net::index(addr));
+            }
             match output {
+                Output::SendRaft { addr, .. } | Output::SendPeer { addr, .. }
+                    if self.cut.contains(&(i, Net::index(&addr))) => {}
                 Output::SendRaft { addr, message } => {
                     self.queue.push_back((Net::index(&addr), Input::Raft { from: id, message }));
                 }

@@ -31,6 +31,17 @@ fn with<T>(view: &View, read: impl FnOnce(&Snapshot) -> T) -> T {
     read(&Snapshot { view, local: &local, dynamic: &dynamic, config: &config, now })
 }
 
+#[test]
+fn member_heard_through_the_arbiter_is_not_reported_dead() {
+    let shown = |relayed_at| {
+        let mut view = view(90_000, false);
+        view.raft.peers[2].last_heard = Some(relayed_at);
+        with(&view, |snapshot| (votes(snapshot)["dead"].clone(), snapshot.heard(4).is_some()))
+    };
+    assert_eq!(shown(99_000), (json!([]), true));
+    assert_eq!(shown(95_000), (json!(["n4"]), false), "a relayed report expires after ttl");
+}
+
 /// Spec: CON-1, CON-5.
 #[test]
 fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
