@@ -94,6 +94,42 @@ fn a_consumer_goes_on_at_the_next_leader() {
     }
 }
 
+/// The cluster has no permanent logical slot. The consumer is idle between the switchovers, so
+/// PostgreSQL could not replace a copy that was dropped.
+#[test]
+fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
+    let postgresql = json!({"parameters": {"wal_level": "logical"}});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": postgresql}}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
+    let first = cluster.leader();
+    let primary = &cluster.nodes[first];
+    if !kept_by_postgresql(primary) {
+        return eprintln!("SKIPPED: failover slots need PostgreSQL 17");
+    }
+    primary.column("CREATE PUBLICATION everything FOR TABLE acked").expect("created");
+    let create = "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput', failover => true)";
+    primary.column(create).expect("created");
+    let second = cluster.others(first)[0];
+    let synced = "SELECT slot_name FROM pg_replication_slots WHERE synced AND NOT temporary";
+    let mut seen = BTreeSet::new();
+    wait_until("a synchronized copy", 90, || {
+        primary.column("SELECT txid_current(), pg_log_standby_snapshot()");
+        consume(&cluster, &mut seen);
+        cluster.nodes[second].sql(synced).is_some()
+    });
+    for (row, candidate) in [(1, second), (2, first)] {
+        let leader = cluster.leader();
+        cluster.nodes[leader].column(&format!("INSERT INTO acked VALUES ({row})")).expect("a row");
+        let name = cluster.nodes[candidate].name.as_str();
+        let (code, said) =
+            cluster.ctl(leader, &["switchover", "e2e", "--candidate", name, "--force"]);
+        assert_eq!(code, 0, "{said}");
+        assert_eq!(cluster.wait_settled(60), candidate);
+    }
+    consume(&cluster, &mut seen);
+    assert_eq!(seen, BTreeSet::from([1, 2]));
+}
+
 /// Each slot that cannot be made is named with the reason, and the others are made.
 /// Spec: SL-20.
 #[test]

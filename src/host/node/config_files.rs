@@ -95,6 +95,7 @@ async fn files_in_role(
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
         decodes: !logical_slots::wanted(&context.dynamic()).is_empty()
+            || standby.is_some() && logical_slots::synchronization::needs_worker(context)
             || has_logical_slots(server).await?,
         known: None,
     });

@@ -158,6 +158,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     let version = context.seen.borrow().versions.dynamic;
     // While the cluster is created its configuration is left alone, and put into force afterwards.
     let is_applied = context.seen.borrow().versions.applied == version;
+    let is_applied = is_applied && !logical_slots::synchronization::is_worker_missing(context);
     if is_applied && !config_files::left_archive_is_over(context) || context.is_creating() {
         return;
     }

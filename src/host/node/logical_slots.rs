@@ -2,6 +2,7 @@
 //! passed on to a consumer that would miss changes.
 mod promotion;
 mod restart;
+pub(super) mod synchronization;
 
 use std::rc::Rc;
 
@@ -103,7 +104,8 @@ pub async fn follow_on(context: &NodeContext, server: &Server) {
 pub fn keep_logical_slots(context: &Rc<NodeContext>) {
     let idle = wanted(&context.dynamic()).is_empty()
         && known(context) == Ok(Known::default())
-        && useless(context).is_empty();
+        && useless(context).is_empty()
+        && synchronization::superseded(context).is_empty();
     if idle || context.seen.borrow().upkeep.logical.is_busy {
         return;
     }
@@ -134,6 +136,7 @@ async fn see_to_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
         );
         server.drop_slot(name).await?;
     }
+    synchronization::drop_superseded(context, &server).await?;
     match sql.in_recovery {
         false if context.view().lease.held => lead(context, &server, &wanted, &sql).await,
         true => follow(context, &server, &wanted, &sql).await,
@@ -252,6 +255,7 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
         Ok(names) => tracing::info!(?names, "copied logical slots of the leader"),
         Err(problem) => tracing::warn!(%problem, "logical slots were not copied"),
     }
+    synchronization::set_synced_flags(context, server).await;
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use super::processes::blocking;
 use super::session::{Session, literal};
 use super::slots::drop_statement;
 use super::{Connection, TOOL_TIMEOUT};
+use crate::pure::cluster::slots::synchronization::Synchronization;
 use crate::pure::config::Decoding;
 use crate::pure::postgres::lsn::Lsn;
 use crate::pure::postgres::slot_state::{self, SlotState};
@@ -172,6 +173,24 @@ impl Server {
         let put = || fs::rename(&draft, &place);
         files.below(&dir, put).context(format_args!("could not make {}", place.display()))?;
         files.sync_dir(&dir)
+    }
+
+    /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the names of the
+    /// changed slots. SQL cannot change this flag, so PostgreSQL must be stopped. Blocks.
+    pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
+        self.refuse_running()?;
+        let (files, mut changed) = (self.files(), Vec::new());
+        for slot in files.entries(&self.data_dir.join("pg_replslot"))? {
+            let name = slot.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let path = slot.join("state");
+            let bytes = files.read_bytes(&path)?.unwrap_or_default();
+            let choose = |has_failover| plan.synced_flag(&name, has_failover);
+            if let Some(bytes) = slot_state::with_synced(&bytes, choose) {
+                files.write_bytes(&path, &bytes)?;
+                changed.push(name);
+            }
+        }
+        Ok(changed)
     }
 
     /// True when a logical slot lies in the data directory: PostgreSQL does not start with it below

@@ -5,6 +5,7 @@ pub mod awaited;
 pub mod logical;
 pub mod replica;
 pub mod restarts;
+pub(crate) mod synchronization;
 pub mod unusable;
 pub mod way;
 

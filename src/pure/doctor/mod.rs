@@ -10,6 +10,7 @@ mod guard;
 mod host;
 #[cfg(test)]
 mod host_tests;
+mod logical_slots;
 mod member;
 mod memory;
 mod own;
@@ -74,6 +75,7 @@ fn warning(id: &str, sentence: impl Into<String>, remedy: impl Into<String>) -> 
 pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) -> Vec<Finding> {
     let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
+    found.extend(logical_slots::findings(snapshot));
     found.extend(own::findings(snapshot));
     let mut of_host = host::findings(seen);
     of_host.extend(seen.into_iter().flat_map(|host| surroundings::findings(snapshot, host)));

@@ -90,6 +90,32 @@ fn a_sound_cluster_has_nothing_to_say() {
 }
 
 #[test]
+fn logical_slot_that_would_not_survive_failover_is_reported() {
+    let mut made = made();
+    let slot = |failover, synced| Slot { name: "sub".into(), failover, synced, ..Slot::default() };
+    made.sql(1).slots = vec![slot(false, false)];
+    assert_eq!(ids(&made), ["slot_not_copied"]);
+    made.dynamic = Dynamic::from_value(Some(&json!({"ignore_slots": [{"name": "sub"}]})));
+    assert_eq!(found(&made), []);
+
+    made.sql(1).slots = vec![slot(true, false)];
+    assert_eq!(ids(&made), ["slot_copy_missing"; 2]);
+    made.sql(2).slots = vec![slot(true, true)];
+    made.sql(3).slots = vec![slot(true, false)];
+    let [blocked] = &found(&made)[..] else { panic!("{:?}", found(&made)) };
+    assert_eq!(blocked.member.as_deref(), Some("n3"));
+    assert!(blocked.remedy.contains("pg_drop_replication_slot('sub')"), "{}", blocked.remedy);
+
+    let permanent = json!({"sub": {"type": "logical", "database": "db", "plugin": "pgoutput"}});
+    made.dynamic = Dynamic::from_value(Some(&json!({"slots": permanent})));
+    (1..=3).for_each(|id| made.sql(id).slots = vec![slot(false, false)]);
+    made.facts(2).logical_slots_ready = 1;
+    assert_eq!(ids(&made), ["slot_copy_missing"], "the copy on n3 is not ready");
+    made.facts(3).logical_slots_ready = 1;
+    assert_eq!(found(&made), []);
+}
+
+#[test]
 fn a_dead_voter_and_who_cannot_take_over_are_critical() {
     let mut made = made();
     made.view.raft.peers.retain(|peer| peer.id != 3);
@@ -287,6 +313,7 @@ fn a_leader_that_stays_stopped_in_a_pause_is_critical() {
 fn a_slot_that_nobody_reads_is_told_before_the_disk_is_full() {
     let mut made = made();
     let slot = |name: &str, gigabytes: u64, active| Slot {
+        physical: true,
         name: name.into(),
         active,
         restart_lsn: Lsn(gigabytes << 30),

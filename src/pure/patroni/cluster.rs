@@ -8,6 +8,7 @@ use crate::pure::cluster::RaftId;
 use crate::pure::cluster::facts::{Facts, Phase};
 use crate::pure::cluster::phases::LeaderChange;
 use crate::pure::cluster::slots::logical::wanted;
+use crate::pure::cluster::slots::synchronization::streams_from_leader;
 use crate::pure::cluster::slots::way::{is_fed_by_archive, way_to_the_leader};
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::cluster::state::{FailoverRequest, Member};
@@ -281,9 +282,17 @@ fn member_extra(snapshot: &Snapshot, id: u64, member: &Member) -> Value {
 /// Names of the permanent logical slots that this replica gets with its next restart, which is the operator's.
 fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
     let sql = facts.sql.as_ref().filter(|_| !snapshot.dynamic.restarts_for_slots);
-    let copied = sql.filter(|sql| !Version(sql.server_version).has(Feature::FAILOVER_SLOTS));
-    let Some(sql) = copied else { return Vec::new() };
+    let Some(sql) = sql else { return Vec::new() };
+    let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
+    let leaders = leader.and_then(|heard| heard.facts.sql.as_ref()).map_or(&[][..], |it| &it.slots);
+    // Surus creates a missing slot with the `failover` property.
+    let by_postgresql = |name: &str| {
+        Version(sql.server_version).has(Feature::FAILOVER_SLOTS)
+            && streams_from_leader(&snapshot.view.cluster, facts.raft_id)
+            && leaders.iter().all(|slot| slot.name != name || slot.failover)
+    };
     let names = wanted(snapshot.dynamic).into_iter().map(|(name, _)| name);
+    let names = names.filter(|name| !by_postgresql(name));
     names.filter(|name| !sql.slots.iter().any(|slot| slot.name == *name)).collect()
 }
 

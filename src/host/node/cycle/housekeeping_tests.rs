@@ -143,3 +143,25 @@ async fn each_cycle_sees_whether_scripts_know_the_role() {
     node.context.wake.cycle.notify_one();
     assert!(knows(Role::Demoted).await, "another one leads");
 }
+
+/// A subscription creates its slot without any change to the cluster's configuration.
+#[actix::test]
+async fn standby_enables_slot_synchronization_when_leader_gets_failover_slot() {
+    let node = MadeUp::new("");
+    node.install_programs();
+    node.install("postgres", "echo 'postgres (PostgreSQL) 17.1'");
+    node.lease(2);
+    node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+    let (context, server) = (&node.context, node.context.server().expect("a server"));
+    let source = crate::pure::operation::Source::default();
+    let write = async || config_files::write_standby_files(context, &server, &source).await;
+    let is_missing = || logical_slots::synchronization::is_worker_missing(context);
+    write().await.expect("written");
+    assert!(!is_missing());
+    let slots = vec![Slot { name: "sub".into(), failover: true, ..Slot::default() }];
+    let sql = Some(SqlFacts { slots, ..SqlFacts::default() });
+    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    assert!(is_missing());
+    write().await.expect("written");
+    assert!(!is_missing());
+}

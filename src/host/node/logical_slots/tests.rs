@@ -29,7 +29,7 @@ async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
     let wanted = wanted(&context.dynamic());
     node.lease(2);
     let ours = Slot { physical: true, active: true, ..slot("n1") };
-    let leaders = vec![slot("copied"), slot("lost"), ours];
+    let leaders = vec![slot("copied"), Slot { failover: true, ..slot("lost") }, ours];
     let sql = Some(SqlFacts { slots: leaders, ..SqlFacts::default() });
     node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
     let own = standby(vec![slot("copied")]);
@@ -53,6 +53,7 @@ async fn a_copy_that_is_dropped_is_not_ready() {
     let (node, server) = with_ready_copy().await;
     let context = &node.context;
     let wanted = wanted(&context.dynamic());
+    enable_failover(&node);
     let own = SqlFacts { replay_lsn: Lsn(50), ..standby(vec![at(20)]) };
     let refused = follow(context, &server, &wanted, &own).await;
     assert!(refused.is_err(), "no PostgreSQL is here to drop it");
@@ -90,6 +91,13 @@ fn n2_leads(node: &MadeUp) {
     node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
 }
 
+/// Gives the leader's slot `cdc` the `failover` property.
+fn enable_failover(node: &MadeUp) {
+    let mut facts = Facts::clone(&node.context.view().facts[&2].facts);
+    facts.sql.as_mut().expect("n2 answers").slots[0].failover = true;
+    node.hear(facts);
+}
+
 fn before_17(slots: Vec<Slot>) -> SqlFacts {
     SqlFacts { server_version: 150_000, ..standby(slots) }
 }
@@ -104,10 +112,12 @@ async fn slots_are_copied_and_moved_where_postgresql_does_not() {
     node.see(|view| view.cluster.pause = Some(Pause::default()));
     let wanted = wanted(&context.dynamic());
     let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
-    assert!(fails(before_17(vec![])).await && !fails(standby(vec![])).await);
+    assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
     assert!(!fails(before_17(vec![at(50)])).await, "it stands where the leader's stands");
     assert!(fails(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) }).await);
     assert_eq!(count_ready(context), 1, "it was not moved, and is not dropped for that");
+    enable_failover(&node);
+    assert!(!fails(standby(vec![])).await, "PostgreSQL copies it");
     assert!(is_useless("ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"));
     assert!(!is_useless("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
 }
@@ -164,6 +174,7 @@ async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
     let context = &node.context;
     let server = context.server().expect("it has one");
     n2_leads(&node);
+    enable_failover(&node);
     follow(context, &server, &wanted(&context.dynamic()), &standby(vec![])).await.expect("so far");
     let is_lost = || known(context).expect("it is noted").is_lost("cdc");
     assert!(!is_lost(), "the leader has it");

@@ -2,7 +2,8 @@
 //!
 //! A consumer of logical decoding goes on at the new leader only where the slot is there, with the
 //! WAL and the catalog rows behind it. Up to PostgreSQL 16 a replica copies the slot's file from its
-//! leader and moves the slot as the leader's moves; from 17 on PostgreSQL does that itself.
+//! leader and moves the slot as the leader's moves. From 17 on, PostgreSQL does that itself for a
+//! slot with the `failover` property, on replicas that stream directly from the leader.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};

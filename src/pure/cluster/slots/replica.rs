@@ -2,14 +2,14 @@
 //!
 //! Invariant: a copy that nothing moves is dropped. It would hold WAL here for ever, and deleted rows on the leader.
 use super::logical::{Known, Step, step};
+use super::synchronization::{blocks_worker, streams_from_leader};
 use super::way::{is_fed_by_archive, way_to_the_leader};
 use crate::pure::cluster::RaftId;
 use crate::pure::cluster::facts::Facts;
 use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
 use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::config::Decoding;
+use crate::pure::config::{Decoding, Dynamic};
 use crate::pure::postgres::slot::slot_name;
-use crate::pure::postgres::version::{Feature, Version};
 
 /// A replica, and the slots that its leader said last to have.
 #[derive(Clone, Debug)]
@@ -20,6 +20,8 @@ pub struct Replica<'a> {
     leaders: &'a [Slot],
     /// No consumer will ever go on here.
     is_of_no_use: bool,
+    /// Its tags let it stream directly from the leader.
+    is_direct: bool,
 }
 
 impl<'a> Replica<'a> {
@@ -35,7 +37,8 @@ impl<'a> Replica<'a> {
         let theirs = heard(&leader)?.sql.as_ref().filter(|sql| !sql.in_recovery)?;
         let way = way_to_the_leader(cluster, own);
         let is_of_no_use = never_leads || is_fed_by_archive(&way);
-        Some(Replica { way, sql, leaders: &theirs.slots, is_of_no_use })
+        let is_direct = streams_from_leader(cluster, own);
+        Some(Replica { way, sql, leaders: &theirs.slots, is_of_no_use, is_direct })
     }
 
     /// Takes account of the copies that are there, and of how far they are.
@@ -47,28 +50,51 @@ impl<'a> Replica<'a> {
         }
     }
 
-    /// The next step of each slot that needs one. From version 17 on PostgreSQL copies and moves them
-    /// itself, once a slot from a time as leader is gone. Where none is of use, those go that are `known`.
+    /// The next step of each slot that needs one. A slot that PostgreSQL synchronizes needs none, once
+    /// a local slot of the same name is gone. Where none is of use, those go that are `known`.
     pub fn steps<'w>(
         &self,
         wanted: &'w [(String, Decoding)],
         known: &Known,
     ) -> Vec<(&'w str, &'w Decoding, Step)> {
-        let by_postgresql = Version(self.sql.server_version).has(Feature::FAILOVER_SLOTS);
         let next = |name: &str| {
             let own = named(&self.sql.slots, name);
             if self.is_of_no_use {
                 let idle = own.filter(|own| !own.physical && !own.active && !own.synced);
                 return idle.filter(|_| known.knows(name)).map(|_| Step::Drop);
             }
-            match step(own, named(self.leaders, name), self.sql.replay_lsn)? {
-                Step::Copy if by_postgresql => None,
-                _ if by_postgresql => Some(Step::Drop),
-                due => Some(due),
+            let leaders = named(self.leaders, name);
+            if !self.is_direct && own.is_some_and(|own| own.synced) {
+                // PostgreSQL no longer advances this copy. The restart for a copy clears the flag.
+                return step(None, leaders, self.sql.replay_lsn);
             }
+            if own.is_some_and(|own| self.is_superseded(own)) {
+                return Some(Step::Drop);
+            }
+            let by_postgresql = self.is_direct && leaders.is_some_and(|slot| slot.failover);
+            let due = step(own, leaders, self.sql.replay_lsn)?;
+            (!by_postgresql || due != Step::Copy).then_some(due)
         };
         let due = wanted.iter().filter_map(|(name, of)| Some((name.as_str(), of, next(name)?)));
         due.collect()
+    }
+
+    /// Returns the names of the non-permanent slots that must be dropped so that PostgreSQL can
+    /// synchronize the leader's. A slot without `failover` was created for a consumer on this
+    /// standby, and is kept.
+    pub(crate) fn superseded(&self, dynamic: &Dynamic) -> Vec<String> {
+        let is_permanent =
+            |slot: &Slot| dynamic.permanent_slots.iter().any(|p| p.name == slot.name);
+        let is_kept = |slot: &Slot| is_permanent(slot) || slot.is_ignored(&dynamic.ignored_slots);
+        let slots = self.sql.slots.iter().filter(|slot| slot.failover && !is_kept(slot));
+        slots.filter(|slot| self.is_superseded(slot)).map(|slot| slot.name.clone()).collect()
+    }
+
+    /// Returns true for an idle logical slot that PostgreSQL will replace as soon as it is dropped.
+    fn is_superseded(&self, own: &Slot) -> bool {
+        let physical = self.way.first().and_then(|it| named(self.leaders, &slot_name(&it.name)));
+        let can_synchronize = self.is_direct && physical.is_some_and(|slot| slot.active);
+        can_synchronize && !own.physical && !own.active && blocks_worker(own, self.leaders)
     }
 
     /// The oldest transaction whose deleted catalog rows the leader keeps for this replica, directly or
@@ -134,8 +160,61 @@ mod tests {
         };
         assert_eq!(next(150_000, vec![]), Some(Step::Copy));
         assert_eq!(next(150_000, vec![slot("cdc", 20)]), Some(Step::Advance(Lsn(50))));
-        assert_eq!(next(170_000, vec![]), None);
-        assert_eq!(next(170_000, vec![slot("cdc", 20)]), Some(Step::Drop), "it led once");
+        // The leader's slot lacks the `failover` property.
+        assert_eq!(next(170_000, vec![]), Some(Step::Copy));
+        assert_eq!(next(170_000, vec![slot("cdc", 20)]), Some(Step::Advance(Lsn(50))));
+    }
+
+    /// Runs `look` on a replica whose leader has the failover slots `cdc` and `sub`.
+    fn with_failover_slots<T>(
+        (is_direct, streams): (bool, bool),
+        own: Vec<Slot>,
+        look: impl FnOnce(&Replica<'_>) -> T,
+    ) -> T {
+        let failover = |name: &str| Slot { failover: true, ..slot(name, 50) };
+        let physical = Slot { physical: true, active: streams, ..slot("n2", 0) };
+        let leaders = [failover("cdc"), failover("sub"), physical];
+        seen(json!({}), &standby(170_000, own), |replica| {
+            look(&Replica { leaders: &leaders, is_direct, ..replica.clone() })
+        })
+    }
+
+    #[test]
+    fn permanent_copy_is_dropped_only_if_postgresql_replaces_it() {
+        let next = |upstream: (bool, bool), own: Vec<Slot>| {
+            with_failover_slots(upstream, own, |replica| {
+                replica.steps(&wanted(), &Known::default()).first().map(|(_, _, step)| *step)
+            })
+        };
+        let (direct, disconnected, cascading) = ((true, true), (true, false), (false, false));
+        let synced = || vec![Slot { synced: true, ..slot("cdc", 20) }];
+        assert_eq!((next(direct, vec![]), next(direct, synced())), (None, None));
+        assert_eq!(next(direct, vec![slot("cdc", 50)]), Some(Step::Drop));
+        for upstream in [disconnected, cascading] {
+            assert_eq!(next(upstream, vec![slot("cdc", 20)]), Some(Step::Advance(Lsn(50))));
+        }
+        assert_eq!(next(cascading, vec![]), Some(Step::Copy));
+        assert_eq!(next(cascading, synced()), Some(Step::Copy));
+    }
+
+    #[test]
+    fn former_leaders_failover_slot_is_dropped_only_if_postgresql_replaces_it() {
+        let sub = || Slot { failover: true, ..slot("sub", 50) };
+        let is_dropped = |upstream, own: Slot, config: serde_json::Value| {
+            let dynamic = Dynamic::from_value(Some(&config));
+            !with_failover_slots(upstream, vec![own], |it| it.superseded(&dynamic)).is_empty()
+        };
+        assert!(is_dropped((true, true), sub(), json!({})));
+        assert!(!is_dropped((true, false), sub(), json!({})));
+        assert!(!is_dropped((true, true), sub(), json!({"ignore_slots": [{"name": "sub"}]})));
+        for kept in [
+            Slot { name: "other".into(), ..sub() },
+            Slot { failover: false, ..sub() },
+            Slot { synced: true, ..sub() },
+            Slot { active: true, ..sub() },
+        ] {
+            assert!(!is_dropped((true, true), kept.clone(), json!({})), "{kept:?}");
+        }
     }
 
     /// A replica that was tagged while it had a copy kept WAL until its disk was full.

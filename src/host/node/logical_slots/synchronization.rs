@@ -1,0 +1,64 @@
+//! Keeps PostgreSQL's slot synchronization (version 17 and later) running on a standby.
+use crate::host::node::NodeContext;
+use crate::host::postgres::Server;
+use crate::pure::cluster::RaftId;
+use crate::pure::cluster::slots::replica::Replica;
+use crate::pure::cluster::slots::synchronization::Synchronization;
+use crate::pure::postgres::recovery::setting_in;
+use crate::pure::problem::Problem;
+
+fn plan(context: &NodeContext) -> Synchronization {
+    let view = context.view();
+    let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
+    Synchronization::new(context.id, &view.cluster, &context.dynamic(), heard)
+}
+
+/// Returns true if this node, as a standby, must run the synchronization worker. The worker requires
+/// `hot_standby_feedback`, which is not imposed on a node that is never promoted.
+pub(in crate::host::node) fn needs_worker(context: &NodeContext) -> bool {
+    !context.never_leads() && plan(context).needs_worker()
+}
+
+/// Returns true if the configuration of this running standby must be rewritten to start the worker.
+pub(in crate::host::node) fn is_worker_missing(context: &NodeContext) -> bool {
+    let is_standby = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
+    if !is_standby || !needs_worker(context) {
+        return false;
+    }
+    let Ok(Some(text)) = context.server().and_then(|server| server.conf_text()) else {
+        return false;
+    };
+    let is_on = |name: &str| setting_in(&text, name).as_deref() == Some("on");
+    !is_on("hot_standby_feedback") || !is_on("sync_replication_slots")
+}
+
+/// Assigns the local slots to the worker or to Surus before a start as a standby. After a failure,
+/// [`drop_superseded`] removes the slots that block the worker.
+pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
+    let (own, plan) = (server.clone(), plan(context));
+    let work = server.held.changing(move || own.set_synced_flags(&plan)).await;
+    match work.and_then(|changed| changed) {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => tracing::info!(?names, "changed the synced flag of logical slots"),
+        Err(problem) => tracing::warn!(%problem, "could not prepare logical slots for a standby"),
+    }
+}
+
+/// Returns the names of the non-permanent slots that block the worker. A pause drops no slot.
+pub(super) fn superseded(context: &NodeContext) -> Vec<String> {
+    let (view, own) = (context.view(), (context.id, context.never_leads()));
+    let (dynamic, seen) = (context.dynamic(), context.seen.borrow());
+    let sql = seen.server.sql.as_ref().filter(|sql| sql.in_recovery && !view.cluster.is_paused());
+    let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
+    let replica = sql.and_then(|sql| Replica::beside_leader(own, &view.cluster, sql, heard));
+    replica.map(|replica| replica.superseded(&dynamic)).unwrap_or_default()
+}
+
+pub(super) async fn drop_superseded(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    for name in superseded(context) {
+        if server.drop_slot(&name).await? {
+            tracing::info!(name, "dropped a logical slot so that PostgreSQL can copy the leader's");
+        }
+    }
+    Ok(())
+}
