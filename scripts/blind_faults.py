@@ -117,8 +117,6 @@ BLIND_FAULTS = [
      "[[*lock(&self.queue) = Queue::default();]]", ""),
     ("commands", "a pid that is used again is the program that hangs", "src/host/postgres/restoring.rs",
      "if [[run == known]] => {", "run.0 == known.0"),
-    ("config", "a refused setting in capitals hides all others", "src/host/postgres/check_settings.rs",
-     "any(|bad| [[bad.eq_ignore_ascii_case(name)]]));", "bad == name"),
     ("slots", "a slot is free where the question was cut off", "src/host/postgres/upstream.rs",
      "if answer.code == NO_CONNECTION || [[answer.code < 0]] {", "false"),
     ("slots", "half a slot of an earlier attempt keeps the server from starting", "src/host/postgres/logical_slots.rs",
@@ -492,7 +490,7 @@ BLIND_FAULTS = [
      "&[\"primary_stop_timeout\", [[\"master_stop_timeout\"]]],", "\"primary_stop_timeout\""),
     # REST
     ("rest", "a PATCH that PostgreSQL would refuse is stored", "src/host/rest/change.rs",
-     "if let Err(why) = [[vet(handle, &patch).await]] {", "Ok::<(), Problem>(())"),
+     "if let Err(reply) = [[vet(handle, &patch).await]] {", "Ok::<(), Reply>(())"),
     ("rest", "a viewer reads a snapshot with all secrets", "src/host/rest/mod.rs",
      "match [[rights::may(asker.role, \"GET\", segment)]] {", "Ok(())"),
     ("rest", "a second restart is told as scheduled", "src/host/rest/change.rs",
@@ -1144,8 +1142,6 @@ BLIND_FAULTS = [
      "Ok(pki) => [[context.consensus.do_send(SetPki(pki))]],", "()"),
     ("reload", "a standby has the old password for its upstream", "src/host/node/config_files/apply.rs",
      "[[server.write_passfile(&source::passfile(&context.postgresql()?, source)).await?;]]", ""),
-    ("config", "a rule for another version is taken, and left out everywhere", "src/host/node/config_files/refused.rs",
-     "[[check_rules(&server, change, before).await?;]]", ""),
     ("reload", "the old password for an earlier upstream stays in a file", "src/host/node/config_files/apply.rs",
      "if let Err(problem) = [[renew_passwords(context, &server).await]] {", "Ok::<(), Problem>(())"),
     ("reload", "scripts are told of no change that came through the log", "src/host/node/config_files/apply.rs",
@@ -1938,7 +1934,7 @@ BLIND_FAULTS = [
      "if [[standby.is_none()]] {", "true"),
     # a_standby_names_no_slots_that_consumers_wait_for
     ("config", "a change of pg_ident has no effect", "src/host/node/config_files.rs",
-     "pg_ident: [[settings.pg_ident.as_ref().map(|lines| file_text(lines))]],", "None"),
+     "pg_ident: [[ident_text(entries, &verdict)]],", "None"),
     # rules_and_maps_are_those_of_the_configuration
     ("callbacks", "each ends the one before it, whatever their mode is", "src/host/node/callbacks.rs",
      "waits: [[settings.callbacks_wait == Some(true)]],", "false"),
@@ -2242,7 +2238,7 @@ BLIND_FAULTS = [
      "filter(|_| [[s.uses_slots()]] && !taken)", "true"),
     # a_standby_leader_names_its_slot_unless_none_are_used
     ("config", "a new remote is asked at the port of the one before it", "src/host/rest/change.rs",
-     "if let Err(why) = vet(handle, [[&change]]).await {", "&value"),
+     "if let Err(reply) = vet(handle, [[&change]]).await {", "&value"),
     # a_configuration_is_checked_without_what_it_leaves_out
     ("security", "a node that refuses commands takes those for primaries", "src/pure/config/commands.rs",
      "(\"parameters_primary\", [[&mut all.for_primary.parameters]]),", "Box::leak(Box::new(Map::new()))"),

@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use super::output::{line, sorted, yaml};
-use crate::host::config::{check_host, check_ports, examine, exposures, whole};
+use crate::host::config::{check_host, check_ports, check_settings, examine, exposures, whole};
 use crate::pure::config::redact::redacted;
 
 /// Prints every fault and warning with its key and line; answers the exit code: 1 if there are
@@ -12,8 +12,16 @@ use crate::pure::config::redact::redacted;
 pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     let reading = examine(path);
     let mut faults = reading.faults;
+    let mut unchecked = None;
     if let Some(config) = &reading.config {
         faults.extend(check_host(config));
+        match check_settings(config) {
+            Ok(refused) => faults.extend(refused),
+            Err(problem) => {
+                unchecked =
+                    Some(format!("could not check the settings with PostgreSQL: {problem}"));
+            }
+        }
         if !ignore_listen_port {
             faults.extend(check_ports(config));
         }
@@ -22,7 +30,7 @@ pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
         line(&fault.to_string());
     }
     let shown = whole(path).filter(|_| print && faults.is_empty());
-    let warnings = reading.warnings.iter().map(ToString::to_string);
+    let warnings = reading.warnings.iter().map(ToString::to_string).chain(unchecked);
     for warning in warnings.chain(exposures(path, reading.config.as_ref())) {
         match &shown {
             Some(_) => eprintln!("warning: {warning}"),

@@ -1,5 +1,6 @@
 //! The configuration's files and environment.
 mod conditions;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,6 +19,7 @@ use crate::pure::config::{
 };
 
 pub use super::programs::find_bin_dir;
+pub(crate) use conditions::check_settings;
 pub use conditions::{check_host, check_ports, raft_pki, raft_pki_at_start};
 
 /// The variable that carries a whole configuration where there is no file.

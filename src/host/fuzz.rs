@@ -63,7 +63,7 @@ pub fn host_texts(bytes: &[u8]) {
             let options = replica::long_options(&text);
             assert!(options.iter().all(|name| !name.contains(char::is_whitespace)));
         }
-        1 => drop(check_settings::complaint(&text)),
+        1 => drop(check_settings::reason(&[first.to_owned(), second.to_owned()])),
         2 => drop(upstream::probed(&text)),
         3 => {
             let merged = passfile::merge(first, second);

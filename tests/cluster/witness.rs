@@ -29,6 +29,12 @@ fn witness_replaces_the_third_server() {
     (0..3).for_each(|k| cluster.start(k));
     wait_until("a replica", 60, || streams(&cluster));
     cluster.configure(WITNESS, &json!({"synchronous_mode": true}));
+    let set_work_mem = |value: &str| {
+        let change = json!({"postgresql": {"parameters": {"work_mem": value}}}).to_string();
+        http::patch(&cluster.nodes[WITNESS].rest(), "/config", &change).expect("an answer")
+    };
+    let (refused, accepted) = (set_work_mem("banana"), set_work_mem("5MB"));
+    assert_eq!((refused.0, accepted.0), (400, 200), "{refused:?} {accepted:?}");
     let leader = cluster.leader();
     let other = 1 - leader;
     let name = cluster.nodes[other].name.clone();

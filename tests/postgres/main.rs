@@ -33,6 +33,7 @@ mod room;
 mod rules;
 mod sequences;
 mod server;
+mod settings;
 mod shutdown;
 mod slot_copies;
 mod starts;

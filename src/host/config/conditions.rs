@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use rustls::pki_types::UnixTime;
 
-use super::parts;
+use super::{parts, settings};
 use crate::host::directories::refuse_overlap;
 use crate::host::listen;
 use crate::host::peer::{Flaw, Pki};
@@ -67,6 +67,18 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
         }
     }
     host.faults
+}
+
+/// Finds the settings and rules that the PostgreSQL on this host refuses.
+///
+/// # Errors
+/// The check could not be run.
+pub(crate) fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
+    let mut host = Host::new(config);
+    for (key, reason) in settings::refused(config)? {
+        host.fault(&key, reason);
+    }
+    Ok(host.faults)
 }
 
 /// The certificates between nodes, by the files that `raft.tls` names, as they are now.

@@ -2,20 +2,24 @@
 mod apply;
 mod left_archive;
 mod needs;
+mod proposed;
 mod recovery;
 mod refused;
 
 use crate::host::node::{NodeContext, logical_slots};
 use crate::host::postgres::Server;
+use crate::host::postgres::check_settings::{Scope, Subject};
 use crate::host::postgres::conf_files::{ConfFiles, Signal};
 use crate::host::postgres::processes::blocking;
 use crate::pure::cluster::sync::names_before_promotion;
-use crate::pure::config::{Config, HostPort, PostgresSettings, Postgresql, SynchronousMode};
+use crate::pure::config::{
+    Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
+};
 use crate::pure::flow::node::State;
 use crate::pure::operation::Source;
 use crate::pure::postgres::conninfo::PrimaryConninfo;
 use crate::pure::postgres::control::Control;
-use crate::pure::postgres::hba::file_text;
+use crate::pure::postgres::entries::{Kind, of_server};
 use crate::pure::postgres::recovery::{Upstream, setting_in, standby_parameters};
 use crate::pure::postgres::settings;
 use crate::pure::postgres::settings::{Parameters, command_line, conf_text, with_default};
@@ -23,12 +27,13 @@ use crate::pure::postgres::state::Role;
 use crate::pure::postgres::version::Version;
 use crate::pure::problem::Problem;
 use left_archive::RESTORE_COMMAND;
-use refused::{leave_out_unfit, raise_to_data, readable_hba, without_refused};
+use refused::{hba_text, ident_text, omit_refused, raise_to_data};
 
 pub use apply::{apply_as_primary, apply_configuration};
 pub use left_archive::{left_archive_is_over, needs_left_archive};
+pub use proposed::check_settings;
 pub use recovery::{recovery_files, restored};
-pub use refused::check_settings;
+pub(super) use refused::omission;
 
 /// The configuration files for one role; writes nothing. `standby`: `None` for a primary, else the
 /// upstream, if there is one.
@@ -77,7 +82,7 @@ async fn files_in_role(
     let config = context.postgresql()?;
     let version = server.version().await?;
     let control = control(server).await?;
-    let settings = with_defaults(context.settings().in_role(role));
+    let (settings, dynamic) = (with_defaults(context.settings().in_role(role)), context.dynamic());
     let of_a_standby = names_before_promotion(&context.view().cluster, &context.dynamic());
     let sync_names = match standby {
         None => synchronous_standby_names(context, server)?,
@@ -105,29 +110,27 @@ async fn files_in_role(
     raise_to_data(context, server, version, &mut rendered.parameters).await?;
     // Names of ours are in order, and the binary takes its time: commits wait until they are in force.
     let names = sync_names.as_ref().and_then(|_| rendered.parameters.remove_entry(SETTING));
-    let mut parameters = without_refused(context, server, rendered.parameters).await;
-    leave_out_unfit(context, &mut parameters, control.wal_segment_bytes);
+    let mut parameters = rendered.parameters;
+    let entries = &of_server(&settings, role, &parameters, dynamic.standby_cluster.as_ref());
+    let (segment_bytes, base) = (control.wal_segment_bytes, config.custom_conf.as_deref());
+    let subject = Subject { entries, scope: Scope::Stored, segment_bytes, base };
+    let verdict = refused::check(context, server, subject).await;
+    omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
+    context.seen.borrow_mut().settings.vetted = Some(parameters.clone());
     parameters.extend(names);
     context.seen.borrow_mut().settings.raised = rendered.raised;
     let mut recovery = match standby {
-        Some(source) => recovery(context, &config, version, source.as_ref())?,
+        Some(source) => recovery(context, &config, &settings, &dynamic, version, source.as_ref())?,
         None => Parameters::new(),
     };
-    let left = match standby {
-        Some(_) => left_archive::left_archive(context, server, &control)?,
-        None => None,
-    };
-    context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();
-    recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
-    if standby.is_some() && context.seen.borrow().settings.lacks_archive {
-        recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
-    }
+    omit_refused(&mut recovery, &verdict, &[Kind::Recovery, Kind::StandbyCluster]);
+    adjust_restore_command(context, server, standby, &control, &mut recovery)?;
     let custom = config.custom_conf.as_ref().map(|path| path.display().to_string());
     let include = custom.unwrap_or_else(|| server.base_conf());
     Ok(ConfFiles {
         postgresql_conf: Some(conf_text(&include, &parameters, &recovery)),
-        pg_hba: settings.pg_hba.as_deref().and_then(|lines| readable_hba(server, version, lines)),
-        pg_ident: settings.pg_ident.as_ref().map(|lines| file_text(lines)),
+        pg_hba: hba_text(server, entries, &verdict),
+        pg_ident: ident_text(entries, &verdict),
         hba_where_missing: bootstrap_hba(context, &settings),
         signal: if standby.is_some() { Signal::Standby } else { Signal::None },
         arguments: command_line(&parameters),
@@ -135,6 +138,27 @@ async fn files_in_role(
         owns_sync_names: sync_names.is_some(),
         number,
     })
+}
+
+/// Sets the restore_command of a site that the cluster no longer follows, or clears a
+/// restore_command with which PostgreSQL did not start.
+fn adjust_restore_command(
+    context: &NodeContext,
+    server: &Server,
+    standby: Option<&Option<Source>>,
+    control: &Control,
+    recovery: &mut Parameters,
+) -> Result<(), Problem> {
+    let left = match standby {
+        Some(_) => left_archive::left_archive(context, server, control)?,
+        None => None,
+    };
+    context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();
+    recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
+    if standby.is_some() && context.seen.borrow().settings.lacks_archive {
+        recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
+    }
+    Ok(())
 }
 
 /// PostgreSQL refuses to start with a logical slot and a lower wal_level: an operator who lowers it
@@ -194,6 +218,8 @@ fn with_defaults(mut settings: PostgresSettings) -> PostgresSettings {
 fn recovery(
     context: &NodeContext,
     config: &Postgresql,
+    settings: &PostgresSettings,
+    dynamic: &Dynamic,
     version: Version,
     source: Option<&Source>,
 ) -> Result<Parameters, Problem> {
@@ -212,8 +238,6 @@ fn recovery(
         }
         .text()
     });
-    let settings = context.settings();
-    let dynamic = context.dynamic();
     let leads = context.standby_role() == Role::StandbyLeader;
     let remote = dynamic.standby_cluster.as_ref().filter(|_| source.is_some_and(Source::is_remote));
     let slot_is_meant = remote.is_some_and(|section| section.primary_slot_name.is_some());

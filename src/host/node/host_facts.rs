@@ -57,7 +57,13 @@ pub async fn look(context: &NodeContext) -> HostFacts {
     });
     let seen = seen.await.unwrap_or_default();
     let left_s = |end: i64| end - clock::epoch_s() as i64;
+    let verdict = context.seen.borrow().settings.verdict.clone();
+    let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();
+    refused_settings.sort();
+    refused_settings.dedup();
     HostFacts {
+        refused_settings,
+        has_unchecked_settings: verdict.failure().is_some(),
         service,
         postmaster,
         certificate_left_s: rest_end.map(left_s),

@@ -8,6 +8,7 @@ use crate::host::node::disks::Room;
 use crate::host::node::remarks::Remarks;
 use crate::host::node::warnings::Warnings;
 use crate::host::node::{certificates, logical_slots};
+use crate::host::postgres::check_settings::Verdict;
 use crate::host::postgres::copy_id::Beside;
 use crate::host::postgres::copy_report::CopyProgress;
 use crate::pure::cluster::Millis;
@@ -213,6 +214,8 @@ pub struct SettingsState {
     pub awaited_slots: Option<String>,
     /// Those that PostgreSQL's binary has checked last, without those it refused; `None`: none yet.
     pub vetted: Option<Parameters>,
+    /// The result of the last check of the settings and rules that were to be written.
+    pub verdict: Verdict,
 }
 
 /// The copy in the data directory.

@@ -40,6 +40,8 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let mut told = changed.pending();
     if let Err(problem) = apply(context).await {
         told.push(format!("PostgreSQL did not take it over: {problem}"));
+    } else if context.seen.borrow().server.postmaster_alive {
+        told.extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
     }
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();

@@ -183,7 +183,7 @@ fn has_no_huge_pages(meminfo: &str, further: &str) -> bool {
 
 /// True where the kernel refuses that much shared memory, by the text of /proc/meminfo: it is more than all memory and
 /// swap together.
-fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
+pub(super) fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
     let size = Value::from(shared_buffers);
     let blocks = parse_int(&size, None).map(|blocks| blocks.saturating_mul(BLOCK_KB));
     let wanted_kb = blocks.or_else(|| parse_int(&size, Some("kB")));

@@ -56,7 +56,8 @@ pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handl
         let reply = contain(SUBJECT, changed(&request, payload, &handle, asker.role)).await;
         let reply = reply.unwrap_or_else(internal_error);
         // A leader asks for promises with each renewal, and no operator does.
-        if segment(request.path()) != "failsafe" {
+        // A check on behalf of a witness changes nothing, and the witness records the request.
+        if !matches!(segment(request.path()), "failsafe" | "check-config") {
             record(&request, &handle, event(&request, &handle, at, &asker.name, &reply));
         }
         reply

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::audit::Asked;
 use super::body::Body;
+use super::check_config::delegate;
 use super::read::parameters;
 use super::reply::Reply;
 use super::snapshot;
@@ -54,9 +55,19 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
     }
 }
 
-async fn vet(handle: &Handle, change: &Value) -> Result<(), Problem> {
+async fn vet(handle: &Handle, change: &Value) -> Result<(), Reply> {
+    delegate(handle, change).await?;
     let change = change.clone();
-    ask(handle, |reply| Request::Vet { change, reply }).await
+    ask(handle, |reply| Request::Vet { change, reply }).await.map_err(|why| Reply::error(400, why))
+}
+
+/// Checks a patch with PostgreSQL on behalf of a witness, and stores nothing.
+pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
+    let checked = match body.required().await {
+        Ok(patch) => vet(handle, &Value::Object(patch)).await,
+        Err(reply) => return reply,
+    };
+    checked.err().unwrap_or_else(|| Reply::text(200, "PostgreSQL accepts the change"))
 }
 
 /// Each slot can be made, and no rules for pg_hba.conf shut Surus out. Where the change ends a pause: no second primary
@@ -101,8 +112,8 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
     if let Err(answer) = may_change(handle, &merged, &demoted) {
         return answer.into();
     }
-    if let Err(why) = vet(handle, &patch).await {
-        return Reply::error(400, &why);
+    if let Err(reply) = vet(handle, &patch).await {
+        return reply;
     }
     match propose(handle, Command::PatchConfig { patch }).await {
         Ok(Outcome::Done) => {
@@ -142,8 +153,8 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     if let Err(answer) = may_change(handle, &value, &demoted) {
         return answer.into();
     }
-    if let Err(why) = vet(handle, &change).await {
-        return Reply::error(400, &why);
+    if let Err(reply) = vet(handle, &change).await {
+        return reply;
     }
     match propose(handle, Command::SetConfig { value: value.clone(), expected }).await {
         Ok(Outcome::Done) => {

@@ -8,6 +8,7 @@ mod balancers;
 mod body;
 mod browser;
 mod change;
+mod check_config;
 mod default_host;
 mod door;
 mod failsafe;
@@ -201,6 +202,7 @@ async fn changed(
     match (request.method().as_str(), segment) {
         ("PATCH", "config") => change::patch_config(handle, body, role).await,
         ("PUT", "config") => change::put_config(handle, body).await,
+        ("POST", "check-config") => change::check_only(handle, body).await,
         ("POST", "reload") => change::reload(handle).await,
         ("POST", "restart") => change::restart(handle, body).await,
         ("DELETE", "restart") => change::delete_restart(handle).await,

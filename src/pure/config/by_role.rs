@@ -72,19 +72,24 @@ impl PostgresSettings {
         all.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
     }
 
+    /// Returns the settings that apply only to `role`, and the suffix of their keys.
+    pub(crate) fn of_role(&self, role: Role) -> (&RoleSettings, &'static str) {
+        match role {
+            Role::Primary | Role::Promoted => (&self.for_primary, "_primary"),
+            Role::StandbyLeader => (&self.for_standby_leader, "_standby_leader"),
+            Role::Replica | Role::Demoted | Role::Uninitialized => (&self.for_replica, "_replica"),
+        }
+    }
+
     /// The settings in force while PostgreSQL has this role.
     pub fn in_role(mut self, role: Role) -> PostgresSettings {
-        let own = match role {
-            Role::Primary | Role::Promoted => &self.for_primary,
-            Role::StandbyLeader => &self.for_standby_leader,
-            Role::Replica | Role::Demoted | Role::Uninitialized => &self.for_replica,
-        };
+        let own = self.of_role(role).0.clone();
         for (name, value) in &own.parameters {
             self.parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
             self.parameters.insert(name.clone(), value.clone());
         }
-        self.pg_hba = own.pg_hba.clone().or(self.pg_hba);
-        self.pg_ident = own.pg_ident.clone().or(self.pg_ident);
+        self.pg_hba = own.pg_hba.or(self.pg_hba);
+        self.pg_ident = own.pg_ident.or(self.pg_ident);
         self
     }
 

@@ -50,6 +50,10 @@ pub struct HostFacts {
     pub other_collations: Option<String>,
     /// Parameters of the dynamic configuration for which another value counts here, each with its place.
     pub overridden: Vec<String>,
+    /// The configuration keys whose values PostgreSQL refuses, so that they are not in its files.
+    pub refused_settings: Vec<String>,
+    /// True if the last check of PostgreSQL's configuration could not be run.
+    pub has_unchecked_settings: bool,
     /// The daemon runs as root.
     pub is_root: bool,
     /// Names of its replica methods by which it was not copied in the last 30 days. `surus ctl` compares the members.
@@ -100,6 +104,7 @@ pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
     let found = [disk_space(host), certificate(host), raft_certificate(host), archive(host)];
     let found = found.into_iter().chain([kill_mode(host), oom_policy(host), service_type(host)]);
     let found = found.chain([postmaster(host), huge_pages(host), listening(host)]);
+    let found = found.chain([refused_settings(host), unchecked_settings(host)]);
     found.chain([waiting_certificates(host), filling(host)]).flatten().collect()
 }
 
@@ -108,6 +113,21 @@ pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
     let told = host.into_iter().flat_map(|host| &host.exposed);
     let told = told.map(|text| text.rsplit_once(": ").unwrap_or((text.as_str(), "see its mode")));
     told.map(|(text, remedy)| warning("exposed_file", text, remedy)).collect()
+}
+
+/// Names only the keys, because the values may be secret.
+fn refused_settings(host: &HostFacts) -> Option<Finding> {
+    let keys = host.refused_settings.join(", ");
+    let text = format!("PostgreSQL refuses these settings, so they are not in effect: {keys}");
+    let remedy = "correct or remove them (`surus ctl edit-config`, or the member's file); the \
+                  member's log gives the reasons";
+    (!keys.is_empty()).then(|| warning("refused_settings", text, remedy))
+}
+
+fn unchecked_settings(host: &HostFacts) -> Option<Finding> {
+    let text = "its settings could not be checked with PostgreSQL, so changes are not applied";
+    let remedy = "the member's log gives the reason; then run `surus ctl reload`";
+    host.has_unchecked_settings.then(|| warning("unchecked_settings", text, remedy))
 }
 
 fn listening(host: &HostFacts) -> Option<Finding> {

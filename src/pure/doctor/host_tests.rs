@@ -187,6 +187,17 @@ fn settings_and_collations_that_differ_here_are_told() {
     assert!(sentence.ends_with("count: work_mem (ALTER SYSTEM)"), "{sentence}");
 }
 
+#[test]
+fn refused_and_unchecked_settings_are_warnings() {
+    let refused_settings = vec![String::from("postgresql.pg_hba")];
+    let (severity, id, sentence) =
+        told(HostFacts { refused_settings, ..HostFacts::default() }).expect("a finding");
+    assert_eq!((severity, id.as_str()), (Severity::Warning, "refused_settings"));
+    assert!(sentence.ends_with(": postgresql.pg_hba"), "{sentence}");
+    let unchecked = told(HostFacts { has_unchecked_settings: true, ..HostFacts::default() });
+    assert_eq!(unchecked.expect("a finding").1, "unchecked_settings");
+}
+
 /// Source: patroni/patroni#2696.
 #[test]
 fn an_address_at_which_postgresql_does_not_listen_is_told() {

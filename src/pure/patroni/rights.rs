@@ -16,7 +16,7 @@ pub fn depends_on_login(method: &str, segment: &str) -> bool {
 /// The role that a change needs, by method and first segment of the path; `None`: there is no such change.
 pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
     Some(match (method, segment) {
-        ("PUT", "config") | ("DELETE", "members") => RestRole::Admin,
+        ("PUT", "config") | ("POST", "check-config") | ("DELETE", "members") => RestRole::Admin,
         ("POST" | "DELETE", "tokens") | ("PATCH", "members") => RestRole::Admin,
         ("POST", "sigterm" | "failsafe" | "promote-cluster" | "rekey" | "upgrade") => {
             RestRole::Admin
@@ -72,7 +72,7 @@ mod tests {
         let of_operators = "PATCH config, POST reload, POST restart, DELETE restart, \
             POST switchover, DELETE switchover, POST failover, POST reinitialize, \
             DELETE reinitialize, POST leader-is-down, POST arbiter";
-        let of_admins = "PUT config, POST tokens, DELETE tokens, PATCH members, DELETE members, \
+        let of_admins = "POST check-config, PUT config, POST tokens, DELETE tokens, PATCH members, DELETE members, \
             POST promote-cluster, POST failsafe, POST rekey, POST upgrade, POST sigterm";
         for (least, changes) in [(RestRole::Operator, of_operators), (RestRole::Admin, of_admins)] {
             for change in changes.split(", ") {

@@ -3,6 +3,7 @@ pub mod backup_label;
 pub mod checkpoints;
 pub mod conninfo;
 pub mod control;
+pub(crate) mod entries;
 pub mod hba;
 pub mod hba_login;
 mod hba_options;

@@ -94,19 +94,24 @@ fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered
         }
         return;
     };
-    let letters = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '$');
     let known = name.contains('.') || server.known.is_none_or(|known| has(known, name));
     if NEVER.iter().any(|never| never.eq_ignore_ascii_case(name)) {
         let message = "would lead PostgreSQL away from postgresql.data_dir and is left out";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;
     }
-    if name.is_empty() || !name.chars().all(letters) || !known {
+    if !is_valid_name(name) || !known {
         let message = "is not a parameter of this PostgreSQL and is left out; check its spelling";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;
     }
     rendered.parameters.insert(name.to_string(), text);
+}
+
+/// Returns true if `name` is one word in postgresql.conf, so that it cannot alter other lines.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '$');
+    !name.is_empty() && name.chars().all(is_allowed)
 }
 
 fn has(known: &BTreeSet<String>, name: &str) -> bool {

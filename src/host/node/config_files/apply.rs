@@ -10,7 +10,7 @@ use crate::pure::config::{HostPort, overridden};
 use crate::pure::operation::Source;
 use crate::pure::postgres::recovery::setting_in;
 use crate::pure::postgres::state::Role;
-use crate::pure::problem::Problem;
+use crate::pure::problem::{Problem, problem};
 
 /// Puts the settings of a primary into force on a standby that is to be promoted, so that it takes
 /// no write with those of a replica. `None`: they do not depend on the role, and nothing was done.
@@ -63,7 +63,14 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
         },
         false => None,
     };
+    if ordered {
+        context.seen.borrow_mut().settings.verdict.expire_refusals();
+    }
     let files = files(context, &server, standby.as_ref()).await?;
+    // A running server can keep its present files until the check succeeds.
+    if let Some(problem) = context.seen.borrow().settings.verdict.failure() {
+        return Err(problem!("could not check it with PostgreSQL: {problem}"));
+    }
     if let Some(Some(source)) = &standby {
         server.write_passfile(&source::passfile(&context.postgresql()?, source)).await?;
     }

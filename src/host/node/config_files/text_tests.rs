@@ -11,6 +11,7 @@ use crate::pure::cluster::facts::Facts;
 use crate::pure::cluster::sql_facts::SqlFacts;
 use crate::pure::flow::node::Node;
 use crate::pure::machine::Machine;
+use crate::pure::postgres::hba::file_text;
 use crate::pure::postgres::slot_state;
 use crate::pure::postgres::state::PgState;
 
@@ -18,6 +19,11 @@ fn node(more: &str) -> MadeUp {
     let node = MadeUp::new(more);
     node.install_programs();
     node
+}
+
+/// Installs a `postgres` that prints its version when asked, and otherwise runs `script`.
+fn install_postgres(node: &MadeUp, script: &str) {
+    node.install("postgres", &format!("test $1 = --version && echo 16.1 && exit\n{script}"));
 }
 
 /// The settings of a primary (`None`), or of a standby with this upstream.
@@ -169,6 +175,30 @@ async fn changed_settings_are_tried_before_they_are_needed() {
     assert!(node.context.seen.borrow().settings.vetted.is_some());
 }
 
+#[actix::test]
+async fn failed_check_blocks_only_new_values_and_reloads() {
+    let node = node("  parameters: {log_line_prefix: bad, work_mem: 1MB}\n");
+    conf(&node, None).await;
+    install_postgres(&node, "exit 127");
+    let check = async |change: Value| check_settings(&node.context, &change).await;
+    let work_mem = |value: Value| json!({"postgresql": {"parameters": {"work_mem": value}}});
+    let problem = check(work_mem("2MB".into())).await.expect_err("it is not checked");
+    assert!(problem.says("could not check the change"), "{problem}");
+    node.see(|view| view.cluster.config = Some(work_mem("2MB".into())));
+    assert_eq!(
+        [check(json!({"ttl": 9})).await, check(work_mem(Value::Null)).await],
+        [Ok(()), Ok(())]
+    );
+
+    let text = conf(&node, None).await;
+    let written = ["log_line_prefix", "work_mem"].map(|name| setting_in(&text, name));
+    assert_eq!(written, [None, Some("1MB".into())], "the earlier refusal still applies");
+    let server = node.context.server().expect("it has one");
+    let _running = Process::start(&server, "postgres", "trap : HUP");
+    apply_configuration(&node.context, true).await.expect_err("the files are kept");
+    assert!(!server.conf_file().exists());
+}
+
 /// It was taken, and then every node went on with the rules of before.
 #[actix::test]
 async fn a_rule_that_only_another_version_reads_is_refused() {
@@ -176,10 +206,10 @@ async fn a_rule_that_only_another_version_reads_is_refused() {
     let check = async |rule: &str| {
         check_settings(&node.context, &json!({"postgresql": {"pg_hba_replica": [rule]}})).await
     };
-    assert_eq!(check("include more.conf").await, Ok(()));
+    assert_eq!(check("include_if_exists more.conf").await, Ok(()));
     let old = "hostssl all all all md5 clientcert=1";
     let refused = check(old).await.expect_err("PostgreSQL 13 was the last to read it");
-    assert!(refused.says("postgresql.pg_hba_replica: PostgreSQL 16 cannot read `hostssl"));
+    assert!(refused.says("postgresql.pg_hba_replica: PostgreSQL cannot load `hostssl"));
     node.see(|view| {
         view.cluster.config = Some(json!({"postgresql": {"pg_hba_replica": [old]}}));
     });
@@ -190,7 +220,7 @@ async fn a_rule_that_only_another_version_reads_is_refused() {
 #[actix::test]
 async fn a_library_that_is_not_installed_is_refused() {
     let node = node("");
-    node.install("postgres", "echo '$libdir'");
+    install_postgres(&node, "echo '$libdir'");
     let lib = node.dir.path().join("lib");
     std::fs::create_dir(&lib).expect("mkdir");
     let check = async |libraries: &str| {
@@ -204,7 +234,7 @@ async fn a_library_that_is_not_installed_is_refused() {
     assert_eq!(check("pg_cron, \"$libdir/pg_cron.so\"").await, Ok(()));
     let refused = check("pg_cron, timescaledb").await.expect_err("it is refused");
     assert!(refused.says("`timescaledb` is not installed here"), "{refused}");
-    node.install("postgres", "echo '/opt/lib:$libdir'");
+    install_postgres(&node, "echo '/opt/lib:$libdir'");
     assert_eq!(check("timescaledb").await, Ok(()), "it may lie there");
 }
 
@@ -212,7 +242,7 @@ async fn a_library_that_is_not_installed_is_refused() {
 #[actix::test]
 async fn a_library_that_each_session_would_miss_is_refused() {
     let node = node("");
-    node.install("postgres", "echo '$libdir'");
+    install_postgres(&node, "echo '$libdir'");
     let lib = node.dir.path().join("lib");
     std::fs::create_dir_all(lib.join("plugins")).expect("mkdir");
     for name in ["libpqwalreceiver.so", "hints.so", "plugins/own.so"] {
@@ -238,7 +268,7 @@ async fn a_library_that_each_session_would_miss_is_refused() {
 async fn what_the_next_start_would_not_find_is_refused() {
     let node = node("  parameters: {ssl_ca_file: ''}\n");
     let named = "case $2 in ssl) echo off;; ssl_cert_file) echo server.crt;; esac";
-    node.install("postgres", named);
+    install_postgres(&node, named);
     let check = async |parameters: Value| {
         check_settings(&node.context, &json!({"postgresql": {"parameters": parameters}})).await
     };

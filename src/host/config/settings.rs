@@ -1,0 +1,90 @@
+//! Checks the PostgreSQL settings and rules in a node's configuration file, for `validate`.
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+
+use crate::host::member::server_of;
+use crate::host::postgres::Server;
+use crate::host::postgres::account::Account;
+use crate::host::postgres::check_settings::{Scope, Subject, Verdict};
+use crate::host::postgres::files::Files;
+use crate::host::rng::random_id;
+use crate::pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
+use crate::pure::postgres::entries::{Entry, Kind, ROLES, as_configured, of_rules, of_settings};
+use crate::pure::postgres::recovery::target_parameters;
+use crate::pure::postgres::version::Version;
+use crate::pure::problem::{Problem, ResultExt};
+
+/// Returns the key and the reason of each setting or rule that PostgreSQL refuses.
+///
+/// # Errors
+/// The check could not be run.
+pub(super) fn refused(config: &Config) -> Result<Vec<(String, String)>, Problem> {
+    let Some(own) = &config.postgresql else { return Ok(Vec::new()) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("could not start a runtime")?;
+    // The state directory may belong to a running daemon, or may not exist yet.
+    let dir = std::env::temp_dir().join(format!("surus-validate-{}", random_id()));
+    let account = Account::for_data_dir(&own.data_dir)?;
+    let files = Files::of(account.as_ref());
+    files.by_account(|| fs::DirBuilder::new().mode(0o700).create(&dir)).context(dir.display())?;
+    let found = server_of(own, &dir).and_then(|it| runtime.block_on(check(&it, config, own)));
+    files.by_account(|| fs::remove_dir_all(&dir)).ok();
+    found
+}
+
+async fn check(
+    server: &Server,
+    config: &Config,
+    own: &Postgresql,
+) -> Result<Vec<(String, String)>, Problem> {
+    let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
+    let (mut found, mut verdict) = (Vec::new(), Verdict::default());
+    for entries in &entry_sets(config, own, server.version().await?) {
+        let (scope, base) = (Scope::Portable, own.custom_conf.as_deref());
+        let subject = Subject { entries, scope, segment_bytes, base };
+        verdict = server.check_entries(subject, &verdict).await;
+        if let Some(problem) = verdict.failure() {
+            return Err(problem.clone());
+        }
+        for refusal in verdict.refusals() {
+            let fault = (refusal.entry.key(), refusal.explanation());
+            if !found.contains(&fault) {
+                found.push(fault);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the sets of entries that PostgreSQL would read together.
+fn entry_sets(config: &Config, own: &Postgresql, version: Version) -> Vec<Vec<Entry>> {
+    let bootstrap = config.bootstrap.as_ref();
+    let dynamic = Dynamic::from_value(bootstrap.map(|section| &section.dcs));
+    let (local, settings) = (effective(own, &Dynamic::default()), effective(own, &dynamic));
+    let mut sets = Vec::new();
+    for role in ROLES {
+        let in_file = as_configured(&local, role, version, None);
+        let mut entries = as_configured(&settings, role, version, dynamic.standby_cluster.as_ref());
+        for entry in entries.iter_mut().filter(|entry| !in_file.contains(entry)) {
+            entry.section.insert_str(0, "bootstrap.dcs.");
+        }
+        sets.push(entries);
+    }
+    let Some(bootstrap) = bootstrap else { return sets };
+    // These rules are appended to an existing file, so they may all be comments.
+    let mut rules = of_rules(Kind::Hba, "bootstrap.pg_hba", &bootstrap.pg_hba);
+    rules.retain(|rule| !rule.is_blank());
+    if !rules.is_empty() {
+        let parameters = sets[0].iter().filter(|entry| entry.kind == Kind::Parameter).cloned();
+        sets.push(parameters.chain(rules).collect());
+    }
+    for method in &bootstrap.methods {
+        if let CreateMethod::Custom(method) = method
+            && let Some(recovery_conf) = &method.recovery_conf
+        {
+            let section = format!("bootstrap.{}.recovery_conf", method.name);
+            sets.push(of_settings(Kind::Recovery, &section, &target_parameters(recovery_conf).0));
+        }
+    }
+    sets
+}

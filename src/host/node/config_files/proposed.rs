@@ -1,0 +1,135 @@
+//! Checks a change of the dynamic configuration against PostgreSQL before the change is stored.
+use serde_json::Value;
+
+use super::needs::check_needs;
+use crate::host::node::NodeContext;
+use crate::host::postgres::Server;
+use crate::host::postgres::check_settings::{Refusal, Scope, Subject, Verdict};
+use crate::pure::cluster::merge::merge;
+use crate::pure::config::by_role::holds_parameters;
+use crate::pure::config::{Dynamic, Postgresql, effective};
+use crate::pure::postgres::entries::{Effect, Entry, Kind, ROLES, as_configured, effect_of};
+use crate::pure::postgres::settings::to_vet;
+use crate::pure::postgres::state::Role;
+use crate::pure::postgres::version::Version;
+use crate::pure::problem::{Problem, problem};
+
+/// Checks a change of the dynamic configuration with the local PostgreSQL binary, for every role.
+/// An invalid value that is already stored does not prevent other changes.
+///
+/// # Errors
+/// PostgreSQL refuses a setting or rule, or the change adds one and the check could not be run.
+pub async fn check_settings(context: &NodeContext, change: &Value) -> Result<(), Problem> {
+    let effect = effect_of(change);
+    let Some(server) = context.server().ok().filter(|_| effect != Effect::None) else {
+        return Ok(());
+    };
+    let stored = context.view().cluster.config.clone().unwrap_or_default();
+    let mut changes_tls = false;
+    let sections = change["postgresql"].as_object().into_iter().flatten();
+    for (key, given) in sections.filter(|(key, _)| holds_parameters(key)) {
+        let Some(given) = given.as_object() else { continue };
+        changes_tls |= given.keys().any(|name| name.to_lowercase().starts_with("ssl"));
+        check_needs(context, &server, key, to_vet(given, stored["postgresql"].get(key))).await?;
+    }
+    let mut next = stored.clone();
+    merge(&mut next, change);
+    let [before, after] = [stored, next].map(|config| Dynamic::from_value(Some(&config)));
+    match first_new_refusal(&server, &context.postgresql()?, [&before, &after], changes_tls).await {
+        Ok(None) => Ok(()),
+        Ok(Some(refusal)) => {
+            Err(problem!("{}: {}; nothing was changed", refusal.entry.key(), refusal.explanation()))
+        }
+        Err(_) if effect == Effect::OnlyRemoves => Ok(()),
+        Err(problem) => Err(problem!(
+            "this node could not check the change with PostgreSQL ({problem}); try again, or send \
+             it to another member; nothing was changed"
+        )),
+    }
+}
+
+async fn first_new_refusal(
+    server: &Server,
+    own: &Postgresql,
+    configs: [&Dynamic; 2],
+    changes_tls: bool,
+) -> Result<Option<Refusal>, Problem> {
+    let version = server.version().await?;
+    let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
+    let check = async |entries: &[Entry], scope: Scope| {
+        let subject = Subject { entries, scope, segment_bytes, base: own.custom_conf.as_deref() };
+        let verdict = server.check_entries(subject, &Verdict::default()).await;
+        verdict.failure().cloned().map_or(Ok(verdict), Err)
+    };
+    let mut checked: Vec<Vec<Entry>> = Vec::new();
+    for scope in [Scope::Host { tls: changes_tls }, Scope::Portable] {
+        for role in ROLES {
+            let [before, after] = configs.map(|dynamic| match scope {
+                Scope::Host { .. } => on_this_node(server, own, dynamic, role, version),
+                _ => on_other_nodes(own, dynamic, role, version),
+            });
+            let is_covered = |other: &Vec<Entry>| {
+                other.iter().filter(|it| !it.is_parameter("hba_file")).eq(&after) || *other == after
+            };
+            if before == after || checked.iter().any(is_covered) {
+                continue;
+            }
+            let verdict = check(&after, scope).await?;
+            if verdict.refusals().next().is_some() {
+                let earlier = check(&before, scope).await?;
+                // One invalid rule keeps a whole new pg_hba.conf from taking effect.
+                let keeps_hba = hba_rules(&before).eq(hba_rules(&after));
+                let is_old =
+                    |it: &Entry| earlier.refuses(it) && (it.kind != Kind::Hba || keeps_hba);
+                if let Some(refusal) = verdict.refusals().find(|it| !is_old(&it.entry)) {
+                    return Ok(Some(refusal.clone()));
+                }
+            }
+            checked.push(after);
+        }
+    }
+    Ok(None)
+}
+
+fn hba_rules(entries: &[Entry]) -> impl Iterator<Item = &Entry> {
+    entries.iter().filter(|entry| entry.kind == Kind::Hba)
+}
+
+/// Returns the entries that would be in effect here. A pg_hba.conf that Surus does not write is
+/// included by its name, because its rules can depend on the parameters.
+fn on_this_node(
+    server: &Server,
+    own: &Postgresql,
+    dynamic: &Dynamic,
+    role: Role,
+    version: Version,
+) -> Vec<Entry> {
+    let settings = effective(own, dynamic);
+    let mut entries = as_configured(&settings, role, version, dynamic.standby_cluster.as_ref());
+    let settings = settings.in_role(role);
+    let usual = Some(server.config_dir().join("pg_hba.conf"));
+    let usual =
+        usual.filter(|it| settings.pg_hba.is_none() && server.files().is_there(it) == Ok(true));
+    let named = settings.parameter("hba_file").and_then(Value::as_str);
+    if let Some(path) = named.map(|name| server.config_dir().join(name)).or(usual) {
+        entries.push(Entry {
+            kind: Kind::Parameter,
+            section: "postgresql.parameters".into(),
+            name: "hba_file".into(),
+            text: path.display().to_string(),
+        });
+    }
+    entries
+}
+
+/// Returns the entries of a node whose own file overrides nothing in the dynamic configuration.
+/// The other local parameters are kept, because dynamic values can depend on them.
+fn on_other_nodes(own: &Postgresql, dynamic: &Dynamic, role: Role, version: Version) -> Vec<Entry> {
+    let mut settings = dynamic.postgresql.clone();
+    for (name, value) in effective(own, &Dynamic::default()).parameters {
+        if settings.parameter(&name).is_none() {
+            settings.parameters.insert(name, value);
+        }
+    }
+    as_configured(&settings, role, version, dynamic.standby_cluster.as_ref())
+}

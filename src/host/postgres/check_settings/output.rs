@@ -1,0 +1,55 @@
+//! Interprets the messages that `postgres` prints during a trial.
+
+/// The `log_line_prefix` of a trial start: the process type and the SQLSTATE, which are never
+/// translated.
+pub(super) const PREFIX: &str = "%b|%e|";
+/// PostgreSQL logs this for a valid `hostssl` rule when a trial runs without TLS.
+const HARMLESS: &str = "hostssl record cannot match";
+
+/// Returns true if the startup process ran. The postmaster launches it only after it has accepted
+/// its whole configuration.
+pub(super) fn reached_startup(lines: &[String]) -> bool {
+    lines.iter().any(|line| line.starts_with("startup|"))
+}
+
+/// Returns the lines of the postmaster whose SQLSTATE is not "successful completion".
+pub(super) fn errors(lines: &[String]) -> Vec<String> {
+    let is_error =
+        |line: &&String| line.starts_with("postmaster|") && !line.starts_with("postmaster|00000|");
+    lines.iter().filter(is_error).cloned().collect()
+}
+
+/// Returns the first message in `lines` together with its detail and hint, for the operator.
+pub(in crate::host) fn reason(lines: &[String]) -> Option<String> {
+    let has_label = |head: &str, labels: &[&str]| labels.iter().any(|label| head.ends_with(label));
+    let mut messages = lines.iter().filter_map(|line| line.split_once(":  "));
+    let (_, first) = messages.find(|(head, text)| {
+        !has_label(head, &["DETAIL", "HINT", "CONTEXT"]) && !text.starts_with(HARMLESS)
+    })?;
+    // The name of the scratch file and the line number in it mean nothing to the operator.
+    let mut reason = match first.split_once(" in file \"") {
+        Some((before, after)) => {
+            format!("{before}{}", after.find(", ").map_or("", |comma| &after[comma..]))
+        }
+        None => first.to_owned(),
+    };
+    for (_, text) in messages.take_while(|(head, _)| has_label(head, &["DETAIL", "HINT"])) {
+        reason.push_str(&format!(" ({})", text.trim_end_matches('.')));
+    }
+    Some(reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_has_details_and_no_scratch_file() {
+        let of = |text: &str| reason(&text.lines().map(String::from).collect::<Vec<_>>());
+        let syntax = "LOG:  syntax error in file \"/c\" line 2, near token \"a\"\nFATAL:  errors";
+        assert_eq!(of(syntax).as_deref(), Some("syntax error, near token \"a\""));
+        let rule = "LOG:  hostssl record cannot match\nHINT:  Set ssl.\nLOG:  bad\nDETAIL:  Why.";
+        assert_eq!(of(rule).as_deref(), Some("bad (Why)"));
+        assert_eq!(of("no message"), None);
+    }
+}

@@ -1,0 +1,128 @@
+//! Settings and rules that a real PostgreSQL refuses are rejected, or omitted from its files.
+use std::process::Command;
+
+use serde_json::{Value, json};
+use surus::host::node::{config_files, host_facts};
+use surus::pure::operation::StopMode;
+use surus::pure::postgres::recovery::setting_in;
+
+use crate::operations::Real;
+use crate::place::Place;
+use crate::starts::{created, must, stop};
+
+const RULE: &str = "host all all all scram-sha-256";
+
+fn parameters(given: Value) -> Value {
+    json!({"postgresql": {"parameters": given}})
+}
+
+/// Asserts that each change is refused with a message that contains the given text.
+async fn assert_refused(site: &Real, cases: Vec<(Value, &str)>) {
+    let mut wrong = Vec::new();
+    for (change, expected) in cases {
+        let result = config_files::check_settings(&site.0, &change).await;
+        if !result.as_ref().is_err_and(|problem| problem.to_string().contains(expected)) {
+            wrong.push(format!("{change}: {result:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[actix::test]
+async fn change_that_postgres_refuses_is_rejected() {
+    let Some(place) = Place::new() else { return };
+    let mut site = created(place.dir.path(), "  parameters: {work_mem: 1MB}\n").await;
+    let server = site.0.server().expect("it has one");
+    let delay = json!({"recovery_min_apply_delay": "1 hour"});
+    let targets = json!({"recovery_target_name": "a", "recovery_target_xid": 5});
+    let mut cases = vec![
+        (parameters(json!({"app.a.b": 1, "app.c": 1})), "parameters.app.a.b: syntax error"),
+        (parameters(json!({"a = 1\nb": 1})), "not a valid parameter name"),
+        (parameters(json!({"work_mem": "overridden locally"})), "parameters.work_mem: "),
+        (parameters(json!({"include_dir": "missing"})), "parameters.include_dir: "),
+        (parameters(json!({"include": "postgresql.conf"})), "would include itself"),
+        (parameters(targets), "multiple recovery targets"),
+        (parameters(json!({"wal_level": "minimal"})), "parameters.wal_level: "),
+        (parameters(json!({"wal_consistency_checking": "x"})), "wal_consistency_checking: "),
+        (parameters(json!({"hba_file": "missing.conf"})), "parameters.hba_file: "),
+        (json!({"postgresql": {"parameters_replica": {"a.2b": 1}}}), "parameters_replica.a.2b: "),
+        (json!({"postgresql": {"recovery_conf": delay}}), "recovery_conf.recovery_min_apply_delay"),
+        (json!({"standby_cluster": {"host": "a", "recovery_min_apply_delay": "x"}}), "standby_cl"),
+        (json!({"postgresql": {"pg_ident": ["a b c", "a /( c"]}}), "`a /( c`"),
+        (json!({"postgresql": {"pg_hba": ["# no rule"]}}), "at least one rule"),
+    ];
+    let major = server.major().await.expect("a version");
+    if major >= 15 {
+        let locks = json!({"max_locks_per_transaction": 200_000_000});
+        cases.push((parameters(locks), "parameters.max_locks_per_transaction: "));
+    }
+    if major >= 18 {
+        let oauth = "host all app all oauth issuer=https://issuer.example scope=openid";
+        cases.push((json!({"postgresql": {"pg_hba": [RULE, oauth]}}), "oauth"));
+    }
+    assert_refused(&site, cases).await;
+
+    must(&mut site, stop(StopMode::Fast)).await;
+    for name in ["server.crt", "server.key"] {
+        server.files().write_private(&server.data_dir.join(name), "garbage").expect("written");
+    }
+    assert_refused(&site, vec![(parameters(json!({"ssl": "on"})), "parameters.ssl: ")]).await;
+    server.files().write(&server.data_dir.join("more.conf"), "").expect("written");
+    let valid = json!({"postgresql": {
+        "parameters": {"include": "more.conf", "max_connections": 300, "wal_level": "hot_standby",
+            "superuser_reserved_connections": 200},
+        "recovery_conf": {"recovery_min_apply_delay": "1h"},
+        "pg_hba": ["hostssl all all all scram-sha-256", "host all @more.conf,a all reject", RULE],
+        "pg_ident": ["a /^(.*)$ \\1"]}});
+    assert_eq!(config_files::check_settings(&site.0, &valid).await, Ok(()));
+}
+
+const INVALID: &str = "  parameters: {app.a.b: 1, wal_consistency_checking: x, work_mem: 1MB}\n  \
+    recovery_conf: {recovery_min_apply_delay: 1 hour, restore_command: fetch}\n  \
+    pg_ident: [a b c, incomplete]\n";
+const INVALID_KEYS: [&str; 4] = [
+    "postgresql.parameters.app.a.b",
+    "postgresql.parameters.wal_consistency_checking",
+    "postgresql.pg_ident",
+    "postgresql.recovery_conf.recovery_min_apply_delay",
+];
+
+#[actix::test]
+async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), INVALID).await;
+    let server = site.0.server().expect("it has one");
+    let files = config_files::files(&site.0, &server, Some(&None)).await.expect("files");
+    let conf = files.postgresql_conf.expect("a text");
+    for name in ["app.a.b", "wal_consistency_checking", "recovery_min_apply_delay"] {
+        assert_eq!(setting_in(&conf, name), None, "{name}");
+    }
+    let kept = ["work_mem", "restore_command"].map(|name| setting_in(&conf, name));
+    assert_eq!(kept, [Some("1MB".into()), Some("fetch".into())]);
+    assert!(files.pg_ident.expect("a text").ends_with("\na b c\n"));
+    assert_eq!(host_facts::look(&site.0).await.refused_settings, INVALID_KEYS);
+    let unrelated = parameters(json!({"deadlock_timeout": "2s"}));
+    assert_eq!(config_files::check_settings(&site.0, &unrelated).await, Ok(()));
+}
+
+#[test]
+fn validate_without_data_reports_refused_values() {
+    let Some(place) = Place::new() else { return };
+    let (dir, file) = (place.dir.path().display(), place.dir.path().join("surus.yml"));
+    let text = format!(
+        "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
+         bootstrap: {{dcs: {{postgresql: {{parameters_primary: {{nosuch: 1}}}}}}}}\n\
+         raft: {{data_dir: {dir}/state, self_addr: '127.0.0.1:2'}}\n\
+         postgresql:\n  listen: 127.0.0.1:3\n  data_dir: {dir}/data\n  pgpass: {dir}/pgpass\n  \
+         authentication: {{superuser: {{username: a}}, replication: {{username: b}}}}\n{INVALID}"
+    );
+    std::fs::write(&file, text).expect("written");
+    let mut validate = Command::new(env!("CARGO_BIN_EXE_surus"));
+    let output = validate.args(["validate", "-i"]).arg(&file).output().expect("it runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
+    let in_dcs = "bootstrap.dcs.postgresql.parameters_primary.nosuch";
+    for key in INVALID_KEYS.into_iter().chain([in_dcs]) {
+        assert!(printed.contains(&format!(" {key}: ")), "{key}: {printed}");
+    }
+}
