@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener, ToSocket
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 
+use super::keepalive;
 use crate::pure::config::{HostPort, is_loopback};
 
 /// Connections that may wait to be accepted, as in Rust's own listeners.
@@ -11,10 +12,17 @@ const BACKLOG: i32 = 128;
 
 /// Opens `address`. `*` and an empty host are every address of this machine, IPv4 and IPv6 alike;
 /// where the kernel has no IPv6, IPv4 alone. A name is opened at each of its addresses.
+/// Accepted connections use TCP keepalives.
 ///
 /// # Errors
 /// None of them can be opened, or one is in use.
 pub fn open(address: &HostPort) -> io::Result<Vec<TcpListener>> {
+    let listeners = bind(address)?;
+    listeners.iter().for_each(keepalive::enable);
+    Ok(listeners)
+}
+
+fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     if address.host == "::" {
         return open_both(address.port).map(|listener| vec![listener]);
     }
@@ -168,5 +176,12 @@ mod tests {
         let opened = ["127.0.0.1:0", "0.0.0.0:0"].map(|at| TcpListener::bind(at).expect("a port"));
         let taken = preferred(opened.into()).expect("there are two");
         assert_eq!(loopback(&taken), None);
+    }
+
+    #[test]
+    fn accepted_connection_inherits_keepalives() {
+        let listener = open_one(&HostPort { host: "127.0.0.1".into(), port: 0 }).expect("a port");
+        let _client = TcpStream::connect(listener.local_addr().expect("bound")).expect("connected");
+        keepalive::assert_enabled(&listener.accept().expect("a client").0);
     }
 }

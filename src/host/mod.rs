@@ -19,6 +19,7 @@ pub mod fuzz;
 pub mod guard;
 pub mod init;
 pub mod journal;
+mod keepalive;
 mod key_pair;
 pub mod keyring;
 pub mod listen;

@@ -12,6 +12,8 @@ mod doors;
 mod encrypted;
 mod local;
 mod pins;
+mod stream;
+mod tcp;
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
@@ -21,12 +23,13 @@ use serde_json::Value;
 use ureq::Agent;
 use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{Connector, TcpConnector};
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector};
 
 use self::doors::stays_here;
 use self::encrypted::Encrypting;
 use self::local::Local;
 use self::pins::Pins;
+use self::tcp::Tcp;
 use super::rest::socket;
 use crate::pure::config::Config;
 use crate::pure::patroni::{basic_auth, json, rights};
@@ -101,7 +104,7 @@ impl Client {
         let tls = config.as_ref().map(|config| config.ctl.tls.clone()).unwrap_or_default();
         let own = config.as_ref().and_then(|config| config.restapi.tls.as_ref());
         let own = own.map(|tls| tls.certfile.clone());
-        let connector = ().chain(local(config.as_ref())).chain(TcpConnector::default());
+        let connector = ().chain(local(config.as_ref())).chain(Tcp);
         let first = doors.first().and_then(|door| door.strip_prefix("https://"));
         let pins = Arc::new(Pins::with(first.map(str::to_owned).zip(pin)));
         let connector = connector.chain(Encrypting { tls, own, pins: pins.clone() });
@@ -234,6 +237,12 @@ pub fn listens(door: &str) -> bool {
     let at = door.split_once("://").map_or(door, |(_, at)| at);
     let mut resolved = at.to_socket_addrs().into_iter().flatten();
     resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_WAIT).is_ok())
+}
+
+/// Returns an agent for another program's HTTP API. It uses TCP keepalives and has no TLS.
+pub(crate) fn plain_agent(config: ureq::config::Config) -> Agent {
+    let connector = ().chain(ConnectProxyConnector::default()).chain(Tcp);
+    Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
 /// The way to the daemon of the node that this configuration is of.

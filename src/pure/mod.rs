@@ -10,6 +10,7 @@ pub mod doctor;
 pub mod dump;
 pub mod flow;
 pub mod guard;
+pub(crate) mod keepalive;
 pub mod machine;
 pub mod node;
 pub mod operation;

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
+use crate::host::rest_client::plain_agent;
 use crate::pure::problem::{Problem, ResultExt, problem};
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -191,7 +192,7 @@ impl Api {
             .http_status_as_error(true)
             .build();
         Ok(Api {
-            agent: config.into(),
+            agent: plain_agent(config),
             base: args.api_url.trim_end_matches('/').to_owned(),
             retries: args.max_retries,
             pause: Duration::from_secs(args.retry_wait),

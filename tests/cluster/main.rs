@@ -40,6 +40,7 @@ mod builds;
 mod compaction;
 mod crash;
 mod crowd;
+mod dead_peers;
 mod differential;
 mod disk_errors;
 mod encrypted;

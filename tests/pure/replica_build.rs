@@ -1,5 +1,7 @@
 //! Replica builds step by step: which method from whom, what follows a failure, what an operator
 //! may ask for. `tests/flows.rs` asks of whole runs that they are safe.
+mod lost_source;
+
 use std::collections::BTreeMap;
 use std::io;
 

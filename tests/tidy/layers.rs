@@ -9,7 +9,7 @@ use super::{below, caught, every};
 /// A file's own row (`module/file`) goes before its module's.
 const LAYERS: &[(&str, &[&str])] = &[
     ("chart", &[]),
-    ("postgres", &["config"]),
+    ("postgres", &["config", "keepalive"]),
     ("config", &["postgres"]),
     ("cluster", &["postgres", "config", "shared"]),
     ("operation", &["chart", "machine", "postgres", "cluster"]),
@@ -68,6 +68,7 @@ const DOORS: &[(&str, &[&str])] = &[
             "host::postgres::account",
             "host::postgres::files",
             "host::removal",
+            "host::rest_client::plain_agent",
             "host::restored",
             "host::rng",
             "host::store",

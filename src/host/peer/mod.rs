@@ -28,7 +28,6 @@ pub(super) mod wire;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
@@ -232,13 +231,8 @@ impl Drop for Peers {
 
 /// Sends small frames at once, and detects a vanished host within ten seconds.
 fn tune(stream: &TcpStream) {
-    let tuned = sockopt::set_tcp_nodelay(stream, true)
-        .and_then(|()| sockopt::set_socket_keepalive(stream, true))
-        .and_then(|()| sockopt::set_tcp_keepidle(stream, Duration::from_secs(4)))
-        .and_then(|()| sockopt::set_tcp_keepintvl(stream, Duration::from_secs(2)))
-        .and_then(|()| sockopt::set_tcp_keepcnt(stream, 3))
-        .and_then(|()| sockopt::set_tcp_user_timeout(stream, 10_000));
-    if let Err(e) = tuned {
+    super::keepalive::enable(stream);
+    if let Err(e) = sockopt::set_tcp_nodelay(stream, true) {
         debug!("cannot tune a connection of a peer: {e}");
     }
 }

@@ -1,4 +1,6 @@
 //! Tests that a panic on a peer connection ends only that connection.
+use std::time::Duration;
+
 use super::*;
 use crate::host::panics::tests::with_hook;
 

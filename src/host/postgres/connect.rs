@@ -22,6 +22,7 @@ use super::files::Files;
 use super::processes::blocking_in_turn;
 use super::refusal::{Refusal, refusal};
 use super::tls::{self, SslMode, keyword};
+use crate::host::keepalive;
 use crate::pure::postgres::postmaster_pid;
 use crate::pure::problem::ResultExt;
 
@@ -122,13 +123,18 @@ async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
     attempt(to, &config, second).await.map_err(|_| refused)
 }
 
-async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open, Refusal> {
-    let place = format!("{}:{}", to.host, to.port);
-    let stream = TcpStream::connect((to.host.as_str(), to.port)).await;
-    let stream = stream.context(&place).map_err(Refusal::NotThere)?;
+async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
+    let stream = TcpStream::connect((to.host.as_str(), to.port)).await?;
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "no TCP_NODELAY");
     }
+    keepalive::enable(&stream);
+    Ok(stream)
+}
+
+async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open, Refusal> {
+    let place = format!("{}:{}", to.host, to.port);
+    let stream = open_tcp(to).await.context(&place).map_err(Refusal::NotThere)?;
     let mut config = config.clone();
     if mode == SslMode::Disable {
         config.ssl_mode(Wanted::Disable);
@@ -268,5 +274,11 @@ mod tests {
             let refused = opened.expect("it ends").map(drop).expect_err("it is not let in");
             assert_eq!(refused.is_denied(), !goes_on, "a server without TLS is up: {refused:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn tcp_session_uses_keepalives() {
+        let (_listener, to) = listening().await;
+        keepalive::assert_enabled(&open_tcp(&to).await.expect("connected"));
     }
 }

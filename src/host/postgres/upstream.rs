@@ -152,12 +152,14 @@ impl Server {
     }
 
     fn ask_all(&self, from: &Remote, questions: &[&str]) -> Program {
+        // After a dead host of a list, half of the time remains for the next one.
+        let connect_s = ANSWER.as_secs() / 2;
+        let conninfo = format!("{} connect_timeout={connect_s} replication=true", from.conninfo);
         let program = self
             .tool("psql")
             .args(["-X", "-A", "-t", "-w", "-F", "|", "-v", "ON_ERROR_STOP=1"])
             .args(questions.iter().flat_map(|question| ["-c", question]))
-            .args(["-d".to_owned(), format!("{} replication=true", from.conninfo)])
-            .env("PGCONNECT_TIMEOUT", "5")
+            .args(["-d".to_owned(), conninfo])
             .timeout(ANSWER);
         match self.passfile_env(&from.passfile) {
             Some((name, path)) => program.env(name, path),

@@ -1,15 +1,14 @@
 //! The way to this host's own daemon: its socket, where there is one that this account may use, in place of the
 //! address of its REST interface. No password and no certificate is needed there.
-use std::fmt;
-use std::io::{self, Read, Write};
+use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use ureq::Error;
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
-};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, Either, Transport};
+
+use super::stream::Connected;
 
 /// Connects to the socket instead of to these addresses.
 #[derive(Debug)]
@@ -21,7 +20,7 @@ pub struct Local {
 }
 
 impl<In: Transport> Connector<In> for Local {
-    type Out = Either<In, Connected>;
+    type Out = Either<In, Connected<UnixStream>>;
 
     /// `None` where the next connector has to try the address.
     fn connect(
@@ -38,9 +37,7 @@ impl<In: Transport> Connector<In> for Local {
         let Some(stream) = socket.and_then(|path| open(path).ok()) else {
             return Ok(None);
         };
-        let config = details.config;
-        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Some(Either::B(Connected { buffers, stream })))
+        Ok(Some(Either::B(Connected::new(stream, details).private())))
     }
 }
 
@@ -52,56 +49,6 @@ fn open(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::from(socket);
     stream.set_nonblocking(false)?;
     Ok(stream)
-}
-
-/// A connection over the socket.
-pub struct Connected {
-    buffers: LazyBuffers,
-    stream: UnixStream,
-}
-
-impl fmt::Debug for Connected {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Connected")
-    }
-}
-
-/// A limit that has passed is told as such.
-fn told(error: io::Error, timeout: NextTimeout) -> Error {
-    match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Error::Timeout(timeout.reason),
-        _ => error.into(),
-    }
-}
-
-impl Transport for Connected {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.stream.set_write_timeout(timeout.not_zero().map(|limit| *limit))?;
-        let sent = self.stream.write_all(&self.buffers.output()[..amount]);
-        sent.map_err(|error| told(error, timeout))
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
-        self.stream.set_read_timeout(timeout.not_zero().map(|limit| *limit))?;
-        let read = self.stream.read(self.buffers.input_append_buf());
-        let amount = read.map_err(|error| told(error, timeout))?;
-        self.buffers.input_appended(amount);
-        Ok(amount > 0)
-    }
-
-    /// Connections are not kept.
-    fn is_open(&mut self) -> bool {
-        false
-    }
-
-    /// Nobody can listen in, so an `https` address needs nothing more.
-    fn is_tls(&self) -> bool {
-        true
-    }
 }
 
 #[cfg(test)]

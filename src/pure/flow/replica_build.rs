@@ -213,6 +213,7 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
                 }
                 _ => false,
             },
+            Guard::SourceIsLost => self.source_is_lost(input),
             Guard::NobodyLeads => self.leader.is_none() && self.upstream.is_none(),
             Guard::WasRefusedBefore => self.refused,
             Guard::CopyIsUseless => self.copy_is_useless(input),

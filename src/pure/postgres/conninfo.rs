@@ -2,6 +2,7 @@
 //! holds a password: that is what the password file is for.
 use super::version::Version;
 use crate::pure::config::{HostPort, PgUser};
+use crate::pure::keepalive;
 use crate::pure::problem::Problem;
 
 /// `key=value …`; white space, quotes and backslashes of values are escaped, pairs with an empty
@@ -76,7 +77,8 @@ fn options(user: &PgUser, version: Version) -> impl Iterator<Item = (&str, &str)
 
 /// The connection string for a server as `user`: `dbname user host port …`, without a password and
 /// without `sslpassword`, so that it may stand in an argument. The host may be a list separated by
-/// commas, or the directory of a socket.
+/// commas, or the directory of a socket. The string enables TCP keepalives and limits the time for
+/// connecting.
 pub fn user_conninfo(
     user: &PgUser,
     address: &HostPort,
@@ -84,6 +86,7 @@ pub fn user_conninfo(
     version: Version,
 ) -> String {
     let port = address.port.to_string();
+    let limits = keepalive::libpq_keywords();
     let first = [
         ("dbname", dbname.unwrap_or("")),
         ("user", user.username.as_str()),
@@ -91,7 +94,8 @@ pub fn user_conninfo(
         ("port", port.as_str()),
     ];
     let open = options(user, version).filter(|(keyword, _)| *keyword != "sslpassword");
-    conninfo(first.into_iter().chain(open))
+    let limits = limits.iter().map(|(keyword, value)| (*keyword, value.as_str()));
+    conninfo(first.into_iter().chain(limits).chain(open))
 }
 
 /// The settings of a standby's connection to `upstream`.
@@ -115,6 +119,7 @@ impl PrimaryConninfo<'_> {
     /// The value of primary_conninfo, always with the same order of keys.
     pub fn text(&self) -> String {
         let port = self.upstream.port.to_string();
+        let limits = keepalive::libpq_keywords();
         let own: Vec<(&str, &str)> = options(self.user, self.version).collect();
         let given = |key: &str| own.iter().find(|(k, _)| *k == key).map(|(_, v)| *v);
         let default = |key: &str| if self.version.knows_keyword(key) { "prefer" } else { "" };
@@ -138,6 +143,7 @@ impl PrimaryConninfo<'_> {
             ("channel_binding", preferred("channel_binding")),
             ("sslnegotiation", given("sslnegotiation").unwrap_or("")),
         ]);
+        pairs.extend(limits.iter().map(|(keyword, value)| (*keyword, value.as_str())));
         conninfo(pairs)
     }
 }

@@ -39,6 +39,23 @@ impl ReplicaBuild {
         last.map_or(0, |failure| failure.attempt + 1)
     }
 
+    /// Returns true if pg_basebackup copies from a member that the cluster has replaced: another
+    /// member has taken the lease, and the source does not report a running standby.
+    ///
+    /// Silence alone is not sufficient, because PostgreSQL keeps sending while its daemon restarts.
+    /// A custom method is never interrupted, because it may not use the source at all.
+    pub(super) fn source_is_lost(&self, input: &Input<Self>) -> bool {
+        let Input::Event(Event::TopologyChanged { leader: Some(leader), offers, epoch, .. }) =
+            input
+        else {
+            return false;
+        };
+        let Some(source) = self.source().filter(|source| !source.is_remote()) else { return false };
+        let is_replaced = *epoch != self.epoch && *leader != source.member;
+        let is_offered = offers.iter().any(|offer| offer.source.member == source.member);
+        self.method().name == BASEBACKUP && is_replaced && !is_offered
+    }
+
     pub(super) fn choose(&mut self, input: &Input<Self>, leaderless: bool) {
         let Input::Event(Event::TopologyChanged { offers, epoch, methods, .. }) = input else {
             return;

@@ -38,6 +38,9 @@ impl ReplicaBuild {
         let problem = match input {
             Input::Failed { problem, .. } => format!("{problem:.PROBLEM_CHARS_MAX$}"),
             Input::Elapsed { delay, .. } => format!("{} is over", delay.text()),
+            Input::Event(_) if self.source_is_lost(input) => {
+                "the source is unavailable, and another member has become the leader".into()
+            }
             Input::Start | Input::Event(_) | Input::Done { .. } => return,
         };
         if self.trial.starts > 0 {

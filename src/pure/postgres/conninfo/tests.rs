@@ -2,6 +2,10 @@ use super::*;
 use crate::pure::config::Secret;
 use proptest::prelude::*;
 
+/// The keywords by which libpq detects a dead peer.
+const LIMITS: &str = "connect_timeout=10 keepalives_idle=4 keepalives_interval=2 \
+                      keepalives_count=3 tcp_user_timeout=10000";
+
 fn user(name: &str, password: &str, options: &[(&str, &str)]) -> PgUser {
     PgUser {
         username: name.into(),
@@ -28,7 +32,7 @@ fn primary_conninfo_has_patronis_order_and_no_password() {
     let expected = "dbname=postgres user=replicator passfile=/tmp/pgpass host=10.0.0.1 \
                         port=5432 sslmode=prefer sslcert=/a\\ b application_name=pg\\ 1 \
                         gssencmode=prefer channel_binding=prefer";
-    assert_eq!(conninfo.text(), expected);
+    assert_eq!(conninfo.text(), format!("{expected} {LIMITS}"));
     conninfo.version = Version(120_000);
     assert!(!conninfo.text().contains("channel_binding"));
     assert!(!conninfo.text().contains("target_session_attrs"));
@@ -60,9 +64,9 @@ fn a_users_keywords_follow_the_servers_version() {
         &[("sslmode", "require"), ("channel_binding", "require"), ("sslpassword", "x")],
     );
     let text = user_conninfo(&user, &address("h"), None, Version(120_000));
-    assert_eq!(text, "user=u host=h port=5432 sslmode=require");
+    assert_eq!(text, format!("user=u host=h port=5432 {LIMITS} sslmode=require"));
     let text = user_conninfo(&user, &address("h"), None, Version(180_000));
-    let known = "user=u host=h port=5432 sslmode=require channel_binding=require";
+    let known = format!("user=u host=h port=5432 {LIMITS} sslmode=require channel_binding=require");
     assert_eq!(text, known, "every user of the host may read a program's arguments");
 }
 
