@@ -8,10 +8,12 @@ use super::postgres::connect::Socket;
 use super::postgres::held::Held;
 use super::postgres::home_files::with_home_files;
 use super::postgres::{Connection, Server};
+use super::programs::unknown_security_setting;
 use crate::pure::cluster::state::Member;
 pub use crate::pure::config::own_logins::local_host;
 use crate::pure::config::{Config, Postgresql};
-use crate::pure::problem::{Problem, ResultExt};
+use crate::pure::postgres::connection_security::refused_in_own_sessions;
+use crate::pure::problem::{Problem, ResultExt, problem};
 
 /// The member that this node's own file describes, which names no key.
 pub fn member_of(config: &Config) -> Member {
@@ -47,20 +49,29 @@ pub fn scheme(config: &Config) -> &'static str {
 ///
 /// # Errors
 /// There are no binaries or no account that they may run as, Surus's own directory for PostgreSQL
-/// cannot be made, or the data directory holds it.
+/// cannot be made, or the data directory holds it; or a connection security setting cannot take
+/// effect.
 pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Problem> {
     directories::refuse_overlap(&config.data_dir, state_dir).context("postgresql.data_dir")?;
     let run_as = Account::for_data_dir(&config.data_dir)?;
     let own = state_dir.join("postgresql");
     directories::make_own(&own, run_as.as_ref()).context(own.display())?;
+    let bin_dir = config::find_bin_dir(config)?;
+    if let Some((key, reason)) = unknown_security_setting(config, &bin_dir) {
+        return Err(problem!("{key}: {reason}"));
+    }
+    let connection = with_home_files(run_as.as_ref(), connection(config, run_as.as_ref()));
+    if let Some(unusable) = refused_in_own_sessions(&connection.options) {
+        return Err(problem!("a libpq environment variable (PG*) cannot be used: {unusable}"));
+    }
     Ok(Server {
         data_dir: config.data_dir.clone(),
-        bin_dir: config::find_bin_dir(config)?,
+        bin_dir,
         bin_names: config.bin_names.clone(),
         config_dir: config.config_dir.clone(),
         conf_name: config.config_base_name.clone(),
         pgpass: config.pgpass.clone(),
-        connection: with_home_files(run_as.as_ref(), connection(config, run_as.as_ref())),
+        connection,
         run_as,
         state_dir: own,
         held: Held::noted_in(state_dir),
@@ -148,5 +159,30 @@ mod tests {
             config.listen_addresses = listens.to_owned();
             assert_eq!(local_host(&config), reached, "{listens}");
         }
+    }
+
+    #[test]
+    fn security_setting_unknown_to_the_programs_is_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let home = tempfile::tempdir().expect("a directory");
+        let executable = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(home.path(), executable.clone()).expect("chmod");
+        for name in crate::host::programs::PROGRAMS {
+            let path = home.path().join(name);
+            std::fs::write(&path, "#!/bin/sh\necho 'postgres (PostgreSQL) 13.9'\n")
+                .expect("written");
+            std::fs::set_permissions(&path, executable.clone()).expect("chmod");
+        }
+        let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: HOME/state, \
+            self_addr: 'h:2'}\npostgresql: {listen: 'h:3', data_dir: HOME/data, bin_dir: HOME, \
+            authentication: {superuser: {username: a}, replication: {username: b, sslcrldir: /l}}}\n";
+        let text = text.replace("HOME", &home.path().display().to_string());
+        let file = load(Path::new("f"), &text, &Default::default()).expect("a good file");
+        let expected = "replication.sslcrldir: PostgreSQL 13 does not have";
+        let faults = config::check_host(&file);
+        assert!(faults.iter().any(|fault| fault.to_string().contains(expected)), "{faults:?}");
+        let own = file.postgresql.as_ref().expect("the section");
+        let refused = server_of(own, home.path()).expect_err("the daemon does not start");
+        assert!(refused.says(expected), "{refused}");
     }
 }

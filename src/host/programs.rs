@@ -14,7 +14,8 @@ use super::postgres::files::Files;
 use super::postgres::rights::is_roots;
 
 use crate::pure::config::Postgresql;
-use crate::pure::postgres::version::Version;
+use crate::pure::postgres::connection_security::unknown_to;
+use crate::pure::postgres::version::{MANAGED, Version};
 use crate::pure::problem::{Problem, problem};
 
 /// Programs that Surus requires; pg_rewind is looked for when it is needed.
@@ -90,6 +91,36 @@ pub(super) fn missing_programs<'a>(postgresql: &'a Postgresql, dir: &Path) -> Ve
     };
     let names = PROGRAMS.into_iter().map(|program| postgresql.bin_names.of(program));
     names.filter(|program| !runs(program)).collect()
+}
+
+/// Returns the first connection security setting that the programs in `dir` do not have, as its key
+/// and the reason. PostgreSQL's programs would otherwise connect without the setting.
+pub(super) fn unknown_security_setting(
+    postgresql: &Postgresql,
+    dir: &Path,
+) -> Option<(String, String)> {
+    let accounts = [
+        ("superuser", Some(&postgresql.superuser)),
+        ("replication", Some(&postgresql.replication)),
+        ("rewind", postgresql.rewind.as_ref()),
+    ];
+    let first_unknown = |version| {
+        accounts.into_iter().find_map(|(account, user)| {
+            let unknown = unknown_to(version, &user?.options)?;
+            let key = format!("postgresql.authentication.{account}.{}", unknown.keyword);
+            Some((key, unknown.reason))
+        })
+    };
+    // The program is run only if a setting depends on its version.
+    first_unknown(Version::major_release(*MANAGED.start()))?;
+    let server = dir.join(postgresql.bin_names.of("postgres"));
+    match version_of(&server) {
+        Some(version) => first_unknown(version),
+        None => {
+            let reason = format!("could not get the version of {}; check it", server.display());
+            Some(("postgresql.bin_dir".to_owned(), reason))
+        }
+    }
 }
 
 /// The version that `postgres --version` in `dir` prints; `None` where it cannot be run.

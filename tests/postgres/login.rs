@@ -90,6 +90,20 @@ async fn sslmode_counts_for_own_sessions() {
 }
 
 #[tokio::test]
+async fn required_channel_binding_accepts_only_scram_over_tls() {
+    let Some(mut place) = Place::new() else { return };
+    let (server, _) = encrypted(&mut place).await;
+    wait_until_encrypted(&server).await;
+    let mut bound = server.clone();
+    bound.connection.options.push(("channel_binding".into(), "require".into()));
+    drop(bound.session("test").await.expect("the server offers SCRAM-SHA-256-PLUS"));
+    let pid_file = server.data_dir.join("postmaster.pid");
+    bound.connection.socket = Some(Socket { pid_file, account: server.run_as.clone() });
+    let refused = Session::open(&bound.connection, "test").await.err().expect("`trust` is refused");
+    assert!(refused.is_denied() && Problem::from(refused).says("channel binding"));
+}
+
+#[tokio::test]
 async fn a_certificate_of_another_host_is_refused() {
     let Some(mut place) = Place::new() else { return };
     let (server, cert) = encrypted_as(&mut place, "subjectAltName=DNS:db.example.com").await;

@@ -97,7 +97,7 @@ fn rules_that_shut_surus_out_are_told_with_their_line() {
 fn a_word_that_libpq_does_not_know_is_told_with_its_line() {
     let text = changed("sslmode: prefer", "      sslmode: verify_full");
     let (said, line) = (read(&text).expect("valid").warnings.join("\n"), line_of("sslmode"));
-    let start = format!("surus.yml:{line}: postgresql.authentication.replication.sslmode: lets");
+    let start = format!("surus.yml:{line}: postgresql.authentication.replication.sslmode: has");
     assert!(said.contains(&start), "{said}");
 }
 

@@ -12,7 +12,8 @@ use crate::host::listen;
 use crate::host::peer::{Flaw, Pki};
 use crate::host::postgres::files::is_not_data;
 use crate::host::programs::{
-    data_version, find_bin_dir, missing_programs, select_bin_dir, version_of,
+    data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
+    version_of,
 };
 use crate::pure::config::faults::Place;
 use crate::pure::config::{Config, Fault, HostPort, Postgresql, find_place};
@@ -54,6 +55,11 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
     host.faults.extend(raft_pki(config).err());
     if let Some(postgresql) = &config.postgresql {
         check_programs(&mut host, postgresql);
+        if let Ok(dir) = find_bin_dir(postgresql)
+            && let Some((key, reason)) = unknown_security_setting(postgresql, &dir)
+        {
+            host.fault(&key, reason);
+        }
         check_data_dir(&mut host, postgresql);
         if let Err(problem) = refuse_overlap(&postgresql.data_dir, &config.raft.data_dir) {
             host.fault("postgresql.data_dir", problem.into());

@@ -228,7 +228,7 @@ pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Probl
         return Ok(Report::Done);
     }
     let roles = [role(&own.superuser, RoleKind::Superuser)];
-    context.server()?.create_roles(&roles).await.map(|()| Report::Done)
+    context.server()?.under_trusting_hba().create_roles(&roles).await.map(|()| Report::Done)
 }
 
 /// Creates or alters the replication and rewind roles. Precondition: PostgreSQL accepts writes. A

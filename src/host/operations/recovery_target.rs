@@ -63,7 +63,7 @@ impl Drop for Shown {
 /// # Errors
 /// PostgreSQL ended, or refuses our login again and again.
 pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let server = context.server()?;
+    let server = context.server()?.under_trusting_hba();
     let _doing = context.doing(PgState::StartingAfterBootstrap);
     let _shown = Shown(context.clone());
     let mut denials = Denials::default();
@@ -146,7 +146,7 @@ async fn look(server: &Server) -> Look {
 /// # Errors
 /// It stopped elsewhere than at the configured target, or does not answer.
 pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let server = context.server()?;
+    let server = context.server()?.under_trusting_hba();
     let _doing = context.doing(PgState::StartingAfterBootstrap);
     let end = recovery_end(&server).await?;
     tracing::info!(

@@ -10,6 +10,7 @@ use super::Server;
 use super::conf_files::without_missing;
 use super::processes::{self, blocking};
 use crate::pure::config::CustomMethod;
+use crate::pure::postgres::connection_security::requires_channel_binding;
 use crate::pure::problem::{Problem, problem};
 
 const MARK: &str = "bootstrap";
@@ -169,6 +170,17 @@ impl Server {
         let name = path.display().to_string();
         self.held.changing(move || server.files().write_if_changed(&path, &text)).await??;
         Ok(name)
+    }
+
+    /// Returns this server for use while that pg_hba file is in effect. Its `trust` rules cannot
+    /// satisfy `channel_binding=require`, so the session drops the requirement together with the
+    /// password that it protects.
+    pub(crate) fn under_trusting_hba(mut self) -> Server {
+        if requires_channel_binding(&self.connection.options) {
+            self.connection.options.push(("channel_binding".into(), "disable".into()));
+            self.connection.password = None;
+        }
+        self
     }
 
     /// Renames the postmaster's log, so that the new one begins with the next start.

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
-use tokio_postgres::config::SslMode as Wanted;
+use tokio_postgres::config::{ChannelBinding, SslMode as Wanted, SslNegotiation};
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -23,8 +23,14 @@ use super::processes::blocking_in_turn;
 use super::refusal::{Refusal, refusal};
 use super::tls::{self, SslMode, keyword};
 use crate::host::keepalive;
+use crate::pure::postgres::connection_security::{
+    negotiates_directly, refused_in_own_sessions, sslmode,
+};
 use crate::pure::postgres::postmaster_pid;
-use crate::pure::problem::ResultExt;
+use crate::pure::problem::{ResultExt, problem};
+
+/// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.
+const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Held while a thread is at the lock file or the socket; a disk that hangs keeps one, not one for each attempt.
 static AT_SOCKET: Mutex<()> = Mutex::const_new(());
@@ -44,11 +50,20 @@ pub struct Socket {
 }
 
 /// Opens a session with `config` (user, password, options) at the address of `to`. The caller
-/// bounds the time.
+/// bounds the time. Each security keyword of `to` is enforced as in libpq, or the connection is
+/// refused before anything is sent.
 ///
 /// # Errors
 /// [`Refusal`], in PostgreSQL's words where they exist.
-pub async fn connect(to: &Connection, config: Config) -> Result<Open, Refusal> {
+pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusal> {
+    if let Some(unusable) = refused_in_own_sessions(&to.options) {
+        return Err(Refusal::Denied(problem!("{unusable}")));
+    }
+    config.channel_binding(match keyword(&to.options, "channel_binding") {
+        Some("require") => ChannelBinding::Require,
+        Some("disable") => ChannelBinding::Disable,
+        _ => ChannelBinding::Prefer,
+    });
     match socket_path(to).await? {
         Some(path) => by_socket(to, config, path).await,
         None => by_network(to, config).await,
@@ -106,8 +121,7 @@ fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<Blocki
 /// Connects by TCP in libpq's order: `prefer` goes on without TLS where TLS is refused, `allow` the
 /// other way round.
 async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
-    let mode = SslMode::parse(keyword(&to.options, "sslmode").unwrap_or_default());
-    let mode = mode.map_err(Refusal::Denied)?;
+    let mode = SslMode::parse(sslmode(&to.options)).map_err(Refusal::Denied)?;
     let (first, second) = match mode {
         SslMode::Disable => (SslMode::Disable, None),
         SslMode::Allow => (SslMode::Disable, Some(SslMode::Require)),
@@ -144,8 +158,12 @@ async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open
     let (options, public) = (to.options.clone(), to.public_host.clone());
     let read = move || tls::client(&options, mode, public.as_deref());
     let client = blocking_in_turn(&AT_CERTIFICATES, read).await;
-    let client = client.and_then(|client| client);
-    let mut maker = MakeRustlsConnect::new(client.map_err(Refusal::Denied)?);
+    let mut client = client.and_then(|client| client).map_err(Refusal::Denied)?;
+    if negotiates_directly(&to.options) {
+        config.ssl_negotiation(SslNegotiation::Direct);
+        client.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
+    }
+    let mut maker = MakeRustlsConnect::new(client);
     let name = match ServerName::try_from(to.host.as_str()) {
         Ok(_) => to.host.as_str(),
         Err(_) => "localhost",
@@ -182,6 +200,77 @@ mod tests {
 
     use super::*;
     use crate::host::postgres::made_up::{fatal, listening};
+    use crate::pure::postgres::conninfo::parse_conninfo;
+
+    /// Plays a server without TLS that asks for a cleartext password. Records what it receives.
+    async fn ask_for_password(
+        mut client: impl AsyncRead + AsyncWrite + Unpin,
+        received: &mut String,
+    ) {
+        let mut packet = [0; 4096];
+        while let Ok(length @ 1..) = client.read(&mut packet).await {
+            received.push_str(&String::from_utf8_lossy(&packet[..length]));
+            let reply = match packet[0] {
+                0 if length == 8 => b"N".to_vec(),
+                0 => b"R\0\0\0\x08\0\0\0\x03".to_vec(),
+                b'p' => fatal("28P01"),
+                _ => return,
+            };
+            client.write_all(&reply).await.ok();
+        }
+    }
+
+    /// Returns what such a server receives from a session with these keywords.
+    async fn received_with(keywords: &str, uses_socket: bool) -> String {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (tcp, to) = listening().await;
+        let unix = tokio::net::UnixListener::bind(dir.path().join(format!(".s.PGSQL.{}", to.port)));
+        let unix = unix.expect("a socket");
+        let host = if uses_socket { dir.path().display().to_string() } else { to.host.clone() };
+        let options = parse_conninfo(keywords).expect("keywords");
+        let to = Connection { host, options, ..to };
+        let mut config = Config::new();
+        config.user("boss").password("secret");
+        let mut received = String::new();
+        let serve = async {
+            loop {
+                tokio::select! {
+                    Ok((client, _)) = tcp.accept() => ask_for_password(client, &mut received).await,
+                    Ok((client, _)) = unix.accept() => ask_for_password(client, &mut received).await,
+                    else => return,
+                }
+            }
+        };
+        tokio::select! {
+            opened = connect(&to, config) => assert!(opened.is_err(), "{keywords}"),
+            () = serve => panic!("the listeners failed"),
+        }
+        received
+    }
+
+    #[tokio::test]
+    async fn unmet_security_setting_withholds_the_password() {
+        for uses_socket in [false, true] {
+            assert!(received_with("", uses_socket).await.contains("secret"));
+            for keywords in [
+                "channel_binding=require",
+                "channel_binding=require sslmode=allow",
+                "channel_binding=required",
+                "gssencmode=require",
+                "require_auth=scram-sha-256",
+            ] {
+                let received = received_with(keywords, uses_socket).await;
+                assert!(!received.contains("secret"), "{keywords}, socket: {uses_socket}");
+            }
+        }
+        assert!(!received_with("sslrootcert=system", false).await.contains("secret"));
+    }
+
+    #[tokio::test]
+    async fn direct_negotiation_starts_with_tls_handshake() {
+        let received = received_with("sslmode=require sslnegotiation=direct", false).await;
+        assert!(received.starts_with('\x16') && received.contains("postgresql"), "{received:?}");
+    }
 
     /// A frozen server's queue is full: a thread that waited for room in it would be lost.
     #[test]

@@ -11,13 +11,30 @@ use super::tls::keyword;
 use crate::pure::config::{Secret, is_loopback};
 
 /// libpq's keywords for files, with the variable that names one and its name below `~/.postgresql`.
-const TLS_FILES: [(&str, &str, &str); 3] = [
+const TLS_FILES: [(&str, &str, &str); 4] = [
     ("sslrootcert", "PGSSLROOTCERT", "root.crt"),
     ("sslcert", "PGSSLCERT", "postgresql.crt"),
     ("sslkey", "PGSSLKEY", "postgresql.key"),
+    ("sslcrl", "PGSSLCRL", "root.crl"),
+];
+
+/// libpq's other security keywords, each with the environment variable that sets its default.
+const VARIABLES: [(&str, &str); 11] = [
+    ("sslmode", "PGSSLMODE"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("requiressl", "PGREQUIRESSL"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
 ];
 
 /// The connection with the password and the files of TLS that lie there, where it has none of its own.
+/// Security keywords that it lacks come from libpq's environment variables.
 /// `account`: the one that programs run as, if it is another.
 pub fn with_home_files(account: Option<&Account>, to: Connection) -> Connection {
     let kept = || {
@@ -32,14 +49,30 @@ pub fn with_home_files(account: Option<&Account>, to: Connection) -> Connection 
     };
     let password = to.password.clone().or_else(|| kept().map(Secret));
     let mut options = to.options.clone();
+    add_from_environment(&mut options, |variable| env::var(variable).ok());
     for (word, variable, file) in TLS_FILES {
+        // libpq reads the default revocation list only if no directory of lists is named.
+        let has_default = word != "sslcrl" || keyword(&options, "sslcrldir").is_none();
         if keyword(&options, word).is_none()
-            && let Some(path) = tls_file(account, variable, file)
+            && let Some(path) = tls_file(account, variable, has_default.then_some(file))
         {
             options.push((word.to_owned(), path));
         }
     }
     Connection { password, options, ..to }
+}
+
+fn add_from_environment(
+    options: &mut Vec<(String, String)>,
+    read: impl Fn(&str) -> Option<String>,
+) {
+    for (word, variable) in VARIABLES {
+        if keyword(options, word).is_none()
+            && let Some(value) = read(variable).filter(|value| !value.is_empty())
+        {
+            options.push((word.to_owned(), value));
+        }
+    }
 }
 
 fn home(account: Option<&Account>) -> Option<PathBuf> {
@@ -54,9 +87,9 @@ fn passfile(account: Option<&Account>) -> Option<PathBuf> {
     named.or_else(|| Some(home(account)?.join(".pgpass")))
 }
 
-fn tls_file(account: Option<&Account>, variable: &str, name: &str) -> Option<String> {
+fn tls_file(account: Option<&Account>, variable: &str, name: Option<&str>) -> Option<String> {
     let at_home = || {
-        let path = home(account)?.join(".postgresql").join(name);
+        let path = home(account)?.join(".postgresql").join(name?);
         Files::of(account).is_there(&path).ok()?.then(|| path.display().to_string())
     };
     env::var(variable).ok().filter(|path| !path.is_empty()).or_else(at_home)
@@ -124,5 +157,29 @@ mod tests {
         let (password, file) = (Some(Secret("own".into())), ("sslrootcert".into(), "/own".into()));
         let given = Connection { password, options: vec![file], ..to };
         assert!(with_home_files(Some(&account), given.clone()) == given);
+    }
+
+    #[test]
+    fn environment_sets_only_absent_keywords() {
+        let mut options = vec![("sslmode".to_owned(), "verify-full".to_owned())];
+        let is_set = |name: &str| ["PGSSLMODE", "PGCHANNELBINDING"].contains(&name);
+        add_from_environment(&mut options, |name| is_set(name).then(|| "require".to_owned()));
+        assert_eq!(keyword(&options, "sslmode"), Some("verify-full"));
+        assert_eq!(keyword(&options, "channel_binding"), Some("require"));
+    }
+
+    #[test]
+    fn default_revocation_list_applies_without_sslcrldir() {
+        let home = tempfile::tempdir().expect("a directory");
+        let root = Account::by_uid(0).expect("every system has it");
+        let account = Account { home: home.path().to_owned(), ..root };
+        std::fs::create_dir(home.path().join(".postgresql")).expect("mkdir");
+        std::fs::write(home.path().join(".postgresql/root.crl"), "").expect("written");
+        let has_list = |options| {
+            let to = Connection { options, ..Connection::default() };
+            keyword(&with_home_files(Some(&account), to).options, "sslcrl").is_some()
+        };
+        assert!(has_list(vec![]));
+        assert!(!has_list(vec![("sslcrldir".into(), "/lists".into())]));
     }
 }

@@ -150,7 +150,7 @@ pub struct Connection {
     pub password: Option<Secret>,
     /// Database to connect to; empty: `postgres`.
     pub database: String,
-    /// libpq's keywords for this user; `sslmode`, `sslrootcert`, `sslcert` and `sslkey` count here.
+    /// libpq's keywords for this user; the security keywords among them are enforced or refused.
     pub options: Vec<(String, String)>,
     /// The running server's socket, preferred to `host` where the server has one; `None`: not
     /// wanted.

@@ -12,6 +12,7 @@ mod revoked;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::pure::postgres::connection_security;
 use crate::pure::problem::{Problem, ResultExt, problem};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
@@ -61,8 +62,7 @@ impl SslMode {
 
 /// The last value of `name` among libpq's keywords; an empty one counts as absent.
 pub fn keyword<'a>(options: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    let found = options.iter().rev().find(|(key, _)| key == name);
-    found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+    connection_security::value(options, name)
 }
 
 /// A client's side of TLS by these keywords. The files are read anew for each connection, so that

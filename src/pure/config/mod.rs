@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+mod account_security;
 mod bootstrap;
 pub mod by_role;
 pub mod change;

@@ -47,6 +47,9 @@ pub(super) fn check(section: &Section, raft: &Raft) {
         let key = if raft.token.is_some() { "token" } else { "token_file" };
         section.fault(key, "takes the place of raft.password: take one of the two out");
     }
+    if raft.password.is_none() && raft.password_previous.is_some() {
+        section.warn("password_previous", "has no effect without raft.password; set that, too");
+    }
     match raft.access() {
         PeerAccess::Password => {
             let length = raft.password.as_ref().map_or(0, |secret| secret.0.chars().count());

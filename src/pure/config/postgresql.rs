@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 
+use super::account_security;
 use super::by_role;
 use super::option::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, command_options};
 use super::reader::Section;
@@ -22,14 +23,6 @@ use crate::pure::postgres::recovery::without_effect;
 const KEY_PASSWORD: &str = "a key with a password cannot be read: store it without one, readable by \
                             Surus's account only (openssl pkey -in KEY -out KEY), and remove this";
 
-/// The words that libpq knows for its keywords. With another one no program of PostgreSQL logs in, nor does Surus.
-const WORDS: [(&str, &[&str]); 4] = [
-    ("sslmode", &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"]),
-    ("gssencmode", &["disable", "prefer", "require"]),
-    ("channel_binding", &["disable", "prefer", "require"]),
-    ("sslnegotiation", &["postgres", "direct"]),
-];
-
 /// What is said of `listen_addresses`, `port` and `cluster_name`, wherever they stand.
 pub(super) const FROM_LOCAL: &str =
     "has no effect: PostgreSQL gets it from `postgresql.listen` or `scope` of each node's own file";
@@ -42,8 +35,14 @@ pub(super) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
     let connect = section.address("connect_address", 5432);
     let users = section.child("authentication");
     let service = section.text("krbsrvname").filter(|name| !name.is_empty());
+    let use_unix_socket = section.flag("use_unix_socket").unwrap_or(false);
     let user = |role: &str, example: &str| {
-        let mut user = user(&users.child(role), example);
+        let account = users.child(role);
+        let mut user = user(&account, example);
+        match role {
+            "superuser" => account_security::check_superuser(&account, &user, use_unix_socket),
+            _ => account_security::check_libpq_account(&account, &user),
+        }
         // libpq has it for each connection, Patroni once for all accounts.
         user.options.extend(service.clone().map(|name| (String::from("krbsrvname"), name)));
         user
@@ -68,7 +67,7 @@ pub(super) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
         replication: user("replication", "replicator"),
         rewind: users.child("rewind").has_values().then(|| user("rewind", "rewind_user")),
         settings: settings(section),
-        use_unix_socket: section.flag("use_unix_socket").unwrap_or(false),
+        use_unix_socket,
         custom_conf: section.filled_path("custom_conf"),
         basebackup: command_options(section, "basebackup", &BASEBACKUP_FORBIDDEN),
         rewind_options: command_options(section, "rewind", &REWIND_FORBIDDEN),
@@ -137,22 +136,12 @@ fn user(section: &Section, example: &str) -> PgUser {
     }
     let options: Vec<(String, String)> =
         keywords.filter_map(|k| Some((k.to_string(), section.text(k)?))).collect();
-    name_unknown_words(section, &options);
+    account_security::check_restrictions(section);
     PgUser {
         username: section.required_text("username", example),
         // An empty one is none: initdb refuses it.
         password: section.secret("password"),
         options,
-    }
-}
-
-fn name_unknown_words(section: &Section, options: &[(String, String)]) {
-    for (key, known) in WORDS {
-        let word = options.iter().find(|(name, _)| name == key).map_or("", |(_, word)| word.trim());
-        if !word.is_empty() && !known.contains(&word) {
-            // It is not shown: an open quote swallows whatever follows it, secrets included.
-            section.warn(key, format!("lets no login succeed: write one of {}", known.join(", ")));
-        }
     }
 }
 

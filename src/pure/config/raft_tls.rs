@@ -27,6 +27,9 @@ pub(super) fn read(section: &Section) -> Option<RaftTls> {
         let message = "is missing; name the certificate that this node shows to the others";
         section.fault("certfile", message);
     }
+    if certfile.is_none() && section.filled_text("keyfile_password").is_some() {
+        section.warn("keyfile_password", "has no effect without raft.tls.certfile");
+    }
     let certfile = certfile?;
     Some(RaftTls {
         keyfile: keyfile.unwrap_or_else(|| certfile.clone()),
@@ -59,6 +62,19 @@ mod tests {
         assert_eq!(tls("certfile: '', keyfile: ''"), None, "a template wrote it");
         let told = read("cafile: /a").expect_err("it would be let in nowhere");
         assert!(told.contains("raft.tls.certfile") && told.contains("Some(7)"), "{told}");
+    }
+
+    #[test]
+    fn security_key_without_effect_draws_a_warning() {
+        let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nctl: {insecure: true, cacert: /a}\n\
+            raft: {data_dir: /r, self_addr: 'h:2', password_previous: p, tls: {keyfile_password: p}}\n";
+        let parts = [("f".into(), text.into())];
+        let reading = super::super::read_parts(Path::new("f"), &parts, &Default::default());
+        for key in ["ctl.cacert", "raft.password_previous", "raft.tls.keyfile_password"] {
+            let expected = format!("{key}: has no effect");
+            let warns = reading.warnings.iter().any(|it| it.to_string().contains(&expected));
+            assert!(warns, "{key}: {:?}", reading.warnings);
+        }
     }
 
     /// Spec: SEC-18.

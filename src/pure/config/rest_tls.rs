@@ -114,10 +114,16 @@ pub(super) fn client(section: &Section, server: Option<&ServerTls>) -> ClientTls
     for key in keys.iter().filter(|key| !is_shown && section.filled_text(key).is_some()) {
         section.warn(key, "has no effect without ctl.certfile");
     }
+    let insecure = section.flag("insecure").unwrap_or(false);
+    if insecure && section.filled_path("cacert").is_some() {
+        let message =
+            "has no effect, because ctl.insecure accepts any certificate; remove one of them";
+        section.warn("cacert", message);
+    }
     // A password belongs to its own key.
     let shared_key = shared.filter(|_| keyfile.is_none());
     ClientTls {
-        insecure: section.flag("insecure").unwrap_or(false),
+        insecure,
         cacert: section.filled_path("cacert").or_else(|| server.and_then(|tls| tls.cafile.clone())),
         keyfile: keyfile.or_else(|| shared_key.map(|tls| tls.keyfile.clone())),
         keyfile_password: section

@@ -1,5 +1,6 @@
 //! Connection strings and password files in libpq's own notation. A connection string never
 //! holds a password: that is what the password file is for.
+use super::connection_security::sslmode;
 use super::version::Version;
 use crate::pure::config::{HostPort, PgUser};
 use crate::pure::keepalive;
@@ -131,7 +132,7 @@ impl PrimaryConninfo<'_> {
             ("passfile", self.passfile.unwrap_or("")),
             ("host", &self.upstream.host),
             ("port", &port),
-            ("sslmode", preferred("sslmode")),
+            ("sslmode", sslmode(&self.user.options)),
         ];
         pairs.extend(own.iter().filter(|(key, _)| !placed.contains(key)));
         // Of several hosts the one that is to be followed is the primary; one host is taken as is.

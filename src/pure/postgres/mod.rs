@@ -1,6 +1,7 @@
 //! Facts about PostgreSQL as values and text; nothing here runs anything.
 pub mod backup_label;
 pub mod checkpoints;
+pub(crate) mod connection_security;
 pub mod conninfo;
 pub mod control;
 pub(crate) mod entries;

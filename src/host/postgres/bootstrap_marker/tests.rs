@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::postgres::made_up::comes_early;
+use crate::host::postgres::made_up::{answering, comes_early, with_programs};
 
 #[test]
 fn a_mark_says_how_far_which_method_came() {
@@ -87,4 +87,17 @@ async fn a_creation_goes_on_and_never_back_until_it_is_sealed() {
     assert_eq!(fs::read_to_string(&hba).expect("it is there"), "rules");
     server.seal().await.expect("sealed");
     assert_eq!((server.bootstrap_marker(), Path::new(&hba).exists()), (Ok(None), false));
+}
+
+#[tokio::test]
+async fn session_under_trust_rules_drops_channel_binding_and_password() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut server = with_programs(dir.path(), &[]);
+    server.connection = answering(|_| vec![String::new()]).await;
+    server.connection.options.push(("channel_binding".into(), "require".into()));
+    server.connection.password = Some(crate::pure::config::Secret("secret".into()));
+    assert!(server.session("test").await.is_err());
+    let restoring = server.under_trusting_hba();
+    assert!(restoring.connection.password.is_none());
+    assert!(restoring.session("test").await.is_ok());
 }

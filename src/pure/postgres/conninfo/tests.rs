@@ -38,6 +38,19 @@ fn primary_conninfo_has_patronis_order_and_no_password() {
     assert!(!conninfo.text().contains("target_session_attrs"));
 }
 
+#[test]
+fn primary_conninfo_with_system_roots_verifies_the_server() {
+    let conninfo = PrimaryConninfo {
+        upstream: &address("h"),
+        user: &user("r", "p", &[("sslrootcert", "system")]),
+        database: "postgres",
+        passfile: None,
+        application_name: "n1",
+        version: Version(160_000),
+    };
+    assert!(conninfo.text().contains(" sslmode=verify-full "), "{}", conninfo.text());
+}
+
 /// Spec: SC-4, EX-98.
 #[test]
 fn of_several_hosts_the_primary_is_followed() {
