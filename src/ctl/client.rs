@@ -35,7 +35,7 @@ impl Silence {
     }
 }
 
-/// Makes a client from the address that was given, if any, and the configuration.
+/// Creates the client. With `-d` or `DCS_URL`, the configuration supplies credentials but no addresses.
 pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     let file = arguments.config_file.clone();
     let file = file.or_else(|| variable("PATRONICTL_CONFIG_FILE").map(PathBuf::from));
@@ -48,18 +48,18 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     }
     let url = arguments.dcs_url.clone();
     let url = url.or_else(|| Some(variable("DCS_URL")?.to_string_lossy().into_owned()));
-    let (door, pin) = url.as_deref().map(address).transpose()?.unzip();
-    let mut doors: Vec<String> = door.into_iter().collect();
-    if let Some(config) = &config {
-        doors.extend(configured_doors(config));
+    if let Some(url) = url {
+        let (door, pin) = address(&url)?;
+        return Ok(Client::for_target(config, door, pin));
     }
+    let doors = config.as_ref().map(configured_doors).unwrap_or_default();
     if doors.is_empty() {
         let text = "No way to the cluster: name with -c a configuration file that has \
                     restapi.connect_address or raft.partner_addrs, or with -d a member's REST \
                     address";
         return Err(text.into());
     }
-    Ok(Client::pinned(config, doors, pin.flatten()))
+    Ok(Client::new(config, doors))
 }
 
 /// The base address that `-d` gives, and the fingerprint of its certificate, if one stands behind a `#`.

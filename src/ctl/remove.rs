@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::args::Remove;
-use super::client::Client;
+use super::client::{Client, configured_doors};
 use super::list;
 use super::output::line;
 use super::row::Layout;
@@ -21,6 +21,16 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     let config = config.ok_or(
         "remove works on this node's part of the state: name the node's own configuration with -c",
     )?;
+    let configured = configured_doors(config);
+    if let Some(target) = client.doors().iter().find(|door| !configured.contains(door)) {
+        return Err(format!(
+            "remove acts only on this node's state directory, not on the cluster at {target}; \
+             omit -d and unset DCS_URL"
+        )
+        .into());
+    }
+    // Every known member must be checked, not only the one that `-d` names.
+    let client = &Client::of(config.clone());
     let scope = task.cluster.as_deref().unwrap_or(&config.scope);
     if scope != config.scope {
         return Err(format!("{scope} is not this node's cluster, which is {}", config.scope).into());

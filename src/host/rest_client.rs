@@ -67,6 +67,8 @@ pub struct Client {
     encrypts: bool,
     /// The members that are known by their own certificates.
     pins: Arc<Pins>,
+    /// The operator named the address, so no address of the configured cluster may be tried.
+    has_explicit_target: bool,
 }
 
 impl Client {
@@ -111,7 +113,12 @@ impl Client {
         let agent = Agent::with_parts(agent, connector, DefaultResolver::default());
         let is_plain = config.as_ref().is_none_or(|config| config.restapi.tls.is_none());
         let encrypts = is_plain && doors.first().is_some_and(|door| door.starts_with("https://"));
-        Client { agent, authorization, config, doors, encrypts, pins }
+        Client { agent, authorization, config, doors, encrypts, pins, has_explicit_target: false }
+    }
+
+    /// Creates a client for the cluster at `door`, which can differ from the cluster of `config`.
+    pub(crate) fn for_target(config: Option<Config>, door: String, pin: Option<String>) -> Client {
+        Client { has_explicit_target: true, ..Client::pinned(config, vec![door], pin) }
     }
 
     /// Base addresses of REST interfaces, in the order in which they are tried.

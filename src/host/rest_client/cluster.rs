@@ -31,7 +31,8 @@ impl Client {
         while let Some(door) = doors.pop_front() {
             if !tried.contains(&door) {
                 tried.push(door.clone());
-                match self.cluster_at(&door).inspect(|body| self.learn(&door, body)) {
+                let answer = self.cluster_at(&door, best.as_ref());
+                match answer.inspect(|body| self.learn(&door, body)) {
                     Ok(body) if body["surus"]["quorum"] != false => return Ok(body),
                     Ok(body) => {
                         doors.extend(member_doors(&body["surus"]["members"]));
@@ -40,7 +41,7 @@ impl Client {
                     Err(error) => errors.push(error.to_string()),
                 }
             }
-            if doors.is_empty() && best.is_none() && !remembered {
+            if doors.is_empty() && best.is_none() && !remembered && !self.has_explicit_target {
                 remembered = true;
                 doors.extend(self.remembered_doors());
             }
@@ -48,9 +49,13 @@ impl Client {
         best.ok_or_else(|| problem!("No member answers: {}", errors.join("; ")))
     }
 
-    /// The body of `/cluster` of this member.
-    fn cluster_at(&self, door: &str) -> Result<Value, Problem> {
+    /// Returns the body of `/cluster` at `door`. If another member has returned `known` before,
+    /// both must belong to the same cluster.
+    fn cluster_at(&self, door: &str, known: Option<&Value>) -> Result<Value, Problem> {
         let body = self.get(door, "/cluster").and_then(parse)?;
+        if known.is_some_and(|known| is_other_cluster(known, &body)) {
+            return Err(problem!("{door} belongs to a different cluster"));
+        }
         of_own_cluster(self.config.as_ref(), door, body)
     }
 
@@ -74,7 +79,15 @@ impl Client {
         let node = cluster["surus"]["node"].as_str().unwrap_or_default();
         let own = members[node]["api_url"].as_str().map(base);
         let doors = own.into_iter().chain(self.doors.clone()).chain(member_doors(members));
-        let mut doors = doors.filter(|door| self.cluster_at(door).is_ok());
+        let mut doors = doors.filter(|door| self.cluster_at(door, Some(&cluster)).is_ok());
         doors.next().ok_or_else(|| "No member answers".into())
     }
+}
+
+/// Returns true if two bodies of `/cluster` differ in scope or system identifier.
+fn is_other_cluster(first: &Value, second: &Value) -> bool {
+    ["/scope", "/surus/initialize"].into_iter().any(|field| {
+        let values = [first, second].map(|body| body.pointer(field).and_then(Value::as_str));
+        matches!(values, [Some(a), Some(b)] if !a.is_empty() && !b.is_empty() && a != b)
+    })
 }

@@ -16,3 +16,4 @@ mod local;
 mod metrics;
 mod node;
 mod orders;
+mod targets;
