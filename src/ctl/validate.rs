@@ -2,7 +2,9 @@
 use std::path::Path;
 
 use super::output::{line, sorted, yaml};
-use crate::host::config::{check_host, check_ports, check_settings, examine, exposures, whole};
+use crate::host::config::{
+    check_host, check_ports, check_prerequisites, check_settings, examine, exposures, whole,
+};
 use crate::pure::config::redact::redacted;
 
 /// Prints every fault and warning with its key and line; answers the exit code: 1 if there are
@@ -31,6 +33,9 @@ pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     }
     let shown = whole(path).filter(|_| print && faults.is_empty());
     let warnings = reading.warnings.iter().map(ToString::to_string).chain(unchecked);
+    let unmet = reading.config.iter().flat_map(check_prerequisites);
+    let warnings =
+        warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
     for warning in warnings.chain(exposures(path, reading.config.as_ref())) {
         match &shown {
             Some(_) => eprintln!("warning: {warning}"),

@@ -184,7 +184,13 @@ fn bootstrap() -> Value {
                 "parameters": { "shared_buffers": "32MB", "max_wal_size": "256MB" },
             },
         },
-        "initdb": [{ "encoding": "UTF8" }, { "locale": "C" }, "data-checksums"],
+        "initdb": [
+            { "encoding": "UTF8" },
+            { "locale": "C" },
+            "data-checksums",
+            { "auth-local": "peer" },
+            { "auth-host": "scram-sha-256" },
+        ],
         "pg_hba": [
             "host replication replicator 127.0.0.1/32 scram-sha-256",
             "host all all 127.0.0.1/32 scram-sha-256",

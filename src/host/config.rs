@@ -1,5 +1,6 @@
 //! The configuration's files and environment.
 mod conditions;
+mod prerequisites;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::pure::config::{
 pub use super::programs::find_bin_dir;
 pub(crate) use conditions::check_settings;
 pub use conditions::{check_host, check_ports, raft_pki, raft_pki_at_start};
+pub(crate) use prerequisites::check_prerequisites;
 
 /// The variable that carries a whole configuration where there is no file.
 const WHOLE: &str = "PATRONI_CONFIGURATION";

@@ -18,7 +18,7 @@ use crate::pure::postgres::connection_security::unknown_to;
 use crate::pure::postgres::version::{MANAGED, Version};
 use crate::pure::problem::{Problem, problem};
 
-/// Programs that Surus requires; pg_rewind is looked for when it is needed.
+/// Programs without which Surus does not start. `check_prerequisites` reports the others.
 pub const PROGRAMS: [&str; 6] =
     ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
 
@@ -85,10 +85,7 @@ fn newest(
 
 /// Those of the programs that `dir` lacks or does not let us run.
 pub(super) fn missing_programs<'a>(postgresql: &'a Postgresql, dir: &Path) -> Vec<&'a str> {
-    let runs = |program: &&str| {
-        let path = dir.join(program);
-        path.is_file() && access(&path, Access::EXEC_OK).is_ok()
-    };
+    let runs = |program: &&str| is_executable(&dir.join(program));
     let names = PROGRAMS.into_iter().map(|program| postgresql.bin_names.of(program));
     names.filter(|program| !runs(program)).collect()
 }
@@ -121,6 +118,10 @@ pub(super) fn unknown_security_setting(
             Some(("postgresql.bin_dir".to_owned(), reason))
         }
     }
+}
+
+pub(super) fn is_executable(path: &Path) -> bool {
+    path.is_file() && access(path, Access::EXEC_OK).is_ok()
 }
 
 /// The version that `postgres --version` in `dir` prints; `None` where it cannot be run.

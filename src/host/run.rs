@@ -72,6 +72,9 @@ fn prepared(path: &Path) -> Result<Config, Problem> {
     super::descriptors::raise_limit();
     super::secrets::learn(&config);
     watchdog::tell_reset(&config.watchdog);
+    for finding in config::check_prerequisites(&config) {
+        tracing::warn!("{}; {}", finding.sentence, finding.remedy);
+    }
     Ok(config)
 }
 

@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::clock;
 use crate::pure::cluster::Millis;
@@ -42,10 +42,20 @@ impl Watchdog {
     /// Opens the device and sets its timeout; from now on it counts.
     ///
     /// # Errors
-    /// No device, no permission, or a ttl that leaves no time for a renewal.
+    /// No device, no permission, or a ttl that leaves no time for a renewal. In automatic mode,
+    /// also a device that could not be stopped again.
     pub fn activate(config: &config::Watchdog, ttl_ms: u64) -> Result<Watchdog, Problem> {
         let path = &config.device;
         let countdown = Countdown::new(config, ttl_ms)?;
+        // A device that is already running resets the host unless it is fed, so it is still opened.
+        let is_irreversible =
+            has_nowayout(config) == Some(true) && !is_active(path, &notes(config));
+        if is_irreversible && Mode::of(config) == Mode::Automatic {
+            return Err(problem!(
+                "watchdog.device: {} has nowayout set and would reset this host after a switchover",
+                path.display()
+            ));
+        }
         let seconds = countdown.timeout_s;
         let wrong = |error: io::Error| problem!("watchdog.device: {}: {error}", path.display());
         let is_pipe = is_pipe(config);
@@ -196,10 +206,8 @@ fn noted(device: &Path, notes: &Path, note: &str) -> String {
 /// Stops the device where an earlier life of this daemon has left it counting. Call it when PostgreSQL is down, or in a
 /// pause: nothing feeds it any more, and it would reset a healthy machine.
 pub fn stop_left_over(config: &config::Watchdog) {
-    // The notes on a pipe lie beside it.
-    let beside = is_pipe(config).then(|| config.device.with_extension("notes"));
-    let notes = beside.unwrap_or_else(|| Path::new(NOTES).to_owned());
-    if Mode::of(config) != Mode::Off && stops(&config.device, &notes) {
+    let can_stop = Mode::of(config) != Mode::Off && has_nowayout(config) != Some(true);
+    if can_stop && stops(&config.device, &notes(config)) {
         let device = config.device.display();
         tracing::warn!(%device, "stopped the watchdog that an earlier life had left counting");
     }
@@ -208,8 +216,23 @@ pub fn stop_left_over(config: &config::Watchdog) {
 /// True where a device counted that no process has open: one that is fed cannot be opened again.
 fn stops(device: &Path, notes: &Path) -> bool {
     let open = || OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(device);
-    let counts = noted(device, notes, "state").trim() == "active";
+    let counts = is_active(device, notes);
     counts && open().and_then(|mut device| device.write_all(b"V")).is_ok()
+}
+
+fn is_active(device: &Path, notes: &Path) -> bool {
+    noted(device, notes, "state").trim() == "active"
+}
+
+/// Returns whether the device keeps running after the magic close, or `None` if sysfs does not say.
+pub(crate) fn has_nowayout(config: &config::Watchdog) -> Option<bool> {
+    let flag = noted(&config.device, &notes(config), "nowayout");
+    flag.trim().parse::<u8>().ok().map(|flag| flag != 0)
+}
+
+/// Returns the directory of device attributes: sysfs, or for the testing driver a directory next to the pipe.
+fn notes(config: &config::Watchdog) -> PathBuf {
+    if is_pipe(config) { config.device.with_extension("notes") } else { NOTES.into() }
 }
 
 /// A pipe in the device's place: it is written to instead of controlled.

@@ -62,6 +62,7 @@ mod partition;
 mod pause;
 mod positions;
 mod power_cut;
+mod prerequisites;
 mod quorum_loss;
 mod recipe;
 mod removal;

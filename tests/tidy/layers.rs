@@ -30,7 +30,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("view", &["postgres", "cluster", "config", "shared"]),
     ("patroni", &["postgres", "cluster", "config", "view"]),
     ("dump", &["postgres", "cluster", "config", "view", "patroni"]),
-    ("doctor", &["postgres", "cluster", "config", "view", "patroni"]),
+    ("doctor", &["postgres", "cluster", "config", "view", "patroni", "watchdog"]),
     ("replay", &["flow", "machine"]),
 ];
 

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::host::clock;
-use crate::host::config::exposures;
+use crate::host::config::{check_prerequisites, exposures};
 use crate::host::node::{NodeContext, disks, host_memory, other_managers, server_facts};
 use crate::host::postgres::Server;
 use crate::host::postgres::processes::blocking;
@@ -29,11 +29,12 @@ pub async fn look(context: &NodeContext) -> HostFacts {
     let is_running = context.seen.borrow().server.postmaster_alive;
     let running = server.as_ref().filter(|_| is_running);
     let own = config.postgresql.clone().filter(|_| is_running);
-    let (service, postmaster, not_listening_at, told) = tokio::join!(
+    let (service, postmaster, not_listening_at, told, trust_rules) = tokio::join!(
         service(),
         postmaster(running),
         not_listening_at(own),
-        server_facts::ask(context, running)
+        server_facts::ask(context, running),
+        server_facts::trust_rules(running)
     );
     // No client may have connected since it was replaced.
     context.rest.renew_certificate().await;
@@ -50,6 +51,7 @@ pub async fn look(context: &NodeContext) -> HostFacts {
         waiting_certificates: waiting_certificates(&config, rest_end, raft_end),
         huge_pages_always: has_huge_pages_always(),
         exposed: exposures(&config.path, Some(&*config)),
+        prerequisites: check_prerequisites(&config),
         other_managers: other_managers::running(),
         start_conf: server.as_ref().and_then(starts_at_boot),
         is_root: rustix::process::geteuid().is_root(),
@@ -72,6 +74,7 @@ pub async fn look(context: &NodeContext) -> HostFacts {
         refused_wal: told.refused_wal,
         other_collations: told.other_collations,
         overridden: told.overridden,
+        trust_rules,
         untried_methods: untried_methods(context),
         ..seen
     }

@@ -22,6 +22,12 @@ const OTHER_COLLATIONS: &str = "SELECT pg_catalog.string_agg(datname, ', ' ORDER
     FROM pg_catalog.pg_database WHERE datallowconn
     AND datcollversion <> pg_catalog.pg_database_collation_actual_version(oid)";
 
+/// Lists the rules that admit clients without authentication, including those of included files.
+const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' ', type,
+        pg_catalog.array_to_string(database, ','), pg_catalog.array_to_string(user_name, ','),
+        address, '(line ' || line_number || ')'), '; ')
+    FROM pg_catalog.pg_hba_file_rules WHERE auth_method = 'trust'";
+
 /// The answers; without any while PostgreSQL does not run.
 #[derive(Default)]
 pub struct ServerFacts {
@@ -46,6 +52,17 @@ pub async fn ask(context: &NodeContext, running: Option<&Server>) -> ServerFacts
     let (refused_wal, other_collations, overridden) =
         tokio::join!(answer(server, REFUSED_WAL), collations, overridden_here(context, server));
     ServerFacts { refused_wal, other_collations, overridden }
+}
+
+/// Returns the `trust` rules of a running server; the text is empty if there are none.
+pub(super) async fn trust_rules(running: Option<&Server>) -> Option<Result<String, String>> {
+    let server = running?;
+    let query = async {
+        let session = server.session("Surus doctor").await.map_err(|error| error.to_string())?;
+        let rules = session.value(TRUST_RULES).await.map_err(|error| error.to_string())?;
+        Ok(rules.unwrap_or_default())
+    };
+    Some(timeout(ANSWER_MAX, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
 }
 
 async fn answer(server: &Server, query: &str) -> Option<String> {

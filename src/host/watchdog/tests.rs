@@ -142,3 +142,23 @@ fn a_required_watchdog_without_slack_keeps_a_node_from_leading() {
     let automatic = config::Watchdog { mode: "automatic".into(), ..config };
     assert_eq!(trouble(&automatic, 6_000), None);
 }
+
+#[test]
+fn nowayout_device_is_started_only_when_required_or_already_running() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (device, attributes) = (dir.path().join("pipe"), dir.path().join("pipe.notes/pipe"));
+    rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
+    std::fs::create_dir_all(&attributes).expect("a directory");
+    let _reader = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(&device);
+    let opens = |mode: &str, nowayout: &str, state: &str| {
+        std::fs::write(attributes.join("nowayout"), nowayout).expect("written");
+        std::fs::write(attributes.join("state"), state).expect("written");
+        let (mode, driver) = (mode.to_owned(), String::from("testing"));
+        let config = config::Watchdog { mode, driver, ..required(device.clone()) };
+        Watchdog::activate(&config, 20_000).is_ok()
+    };
+    assert!(!opens("automatic", "1\n", "inactive\n"));
+    assert!(opens("automatic", "0\n", "inactive\n"));
+    assert!(opens("automatic", "1\n", "active\n"));
+    assert!(opens("required", "1\n", "inactive\n"));
+}

@@ -58,6 +58,11 @@ pub struct HostFacts {
     pub is_root: bool,
     /// Names of its replica methods by which it was not copied in the last 30 days. `surus ctl` compares the members.
     pub untried_methods: Vec<String>,
+    /// Unmet prerequisites, such as a missing PostgreSQL program.
+    pub prerequisites: Vec<Finding>,
+    /// The `trust` rules of pg_hba.conf as one line of text, or the error of the query. `None` if
+    /// PostgreSQL is not running.
+    pub trust_rules: Option<Result<String, String>>,
 }
 
 /// A file system.

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+mod authentication;
 mod cluster;
 mod guard;
 mod host;
@@ -14,6 +15,7 @@ mod logical_slots;
 mod member;
 mod memory;
 mod own;
+pub(crate) mod prerequisites;
 mod surroundings;
 #[cfg(test)]
 mod tests;
@@ -81,7 +83,9 @@ pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) ->
     of_host.extend(seen.into_iter().flat_map(|host| surroundings::findings(snapshot, host)));
     of_host.extend(seen.map(|host| memory::findings(&host.memory)).unwrap_or_default());
     of_host.extend(seen.map(|host| guard::findings(host.guard)).unwrap_or_default());
+    of_host.extend(seen.into_iter().flat_map(|host| host.prerequisites.clone()));
     if trusted {
+        of_host.extend(seen.and_then(authentication::trust_rules));
         found.extend(own::secrets(snapshot.config));
         of_host.extend(host::exposed(seen));
     }

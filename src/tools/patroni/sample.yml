@@ -20,6 +20,8 @@ bootstrap:                         # counts once, when the cluster is created
   initdb:
     - encoding: UTF8
     - data-checksums
+    - auth-local: peer
+    - auth-host: scram-sha-256
   pg_hba:
     - host replication replicator all scram-sha-256
     - host all all all scram-sha-256

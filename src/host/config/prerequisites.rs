@@ -1,0 +1,27 @@
+//! Checks host prerequisites that do not prevent a start but are needed during a failover.
+use crate::host::programs::{is_executable, select_bin_dir};
+use crate::host::watchdog;
+use crate::pure::config::{Config, Postgresql};
+use crate::pure::doctor::Finding;
+use crate::pure::doctor::prerequisites::{RECOVERY_PROGRAMS, missing_programs, nowayout};
+
+/// Returns a finding for each unmet prerequisite. A witness has no prerequisites. Blocks.
+pub(crate) fn check_prerequisites(config: &Config) -> Vec<Finding> {
+    let Some(postgresql) = &config.postgresql else { return Vec::new() };
+    let mut findings = Vec::from_iter(check_programs(postgresql));
+    if config.watchdog.device.exists() {
+        findings.extend(nowayout(&config.watchdog, watchdog::has_nowayout(&config.watchdog)));
+    }
+    findings
+}
+
+fn check_programs(postgresql: &Postgresql) -> Option<Finding> {
+    // A missing program directory is an error, which `check_host` and the start-up report.
+    let dir = select_bin_dir(postgresql).ok()?;
+    let missing: Vec<_> = RECOVERY_PROGRAMS
+        .into_iter()
+        .map(|(name, purpose)| (postgresql.bin_names.of(name), purpose))
+        .filter(|(name, _)| !is_executable(&dir.join(name)))
+        .collect();
+    missing_programs(&dir, &missing)
+}
