@@ -139,8 +139,13 @@ impl Node<'_> {
     }
 
     /// The slot of a silent member is still there: on a replica as long as on the leader.
+    /// A silent leader's report is ignored: it lists no slot for the leader itself, which will need
+    /// one after the failover.
     fn is_left(self, name: &str, is_source: bool) -> bool {
         let own = &self.sql.slots;
+        if self.cluster.lease.as_ref().is_some_and(|lease| self.silent.contains(&lease.holder)) {
+            return named(own, name).is_some();
+        }
         let slots = if is_source { own } else { self.leaders().map_or(own, |sql| &sql.slots) };
         named(slots, name).is_some()
     }
