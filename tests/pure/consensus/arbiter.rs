@@ -253,6 +253,8 @@ fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
             let group = net.cores[holder].group().expect("it is in");
             group.voters().contains(&(100 + i as u64))
         };
+        let leaves = Facts { serial: net.now, leaving: true, ..facts(i) };
+        net.queue.push_back((i, Input::Local(Box::new(leaves))));
         net.queue.push_back((i, Input::GiveUpVote { ticket: 50 }));
         net.run(5000);
         assert!(!votes(&net), "arbiter: {is_arbiter}");

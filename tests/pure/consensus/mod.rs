@@ -16,6 +16,7 @@ use surus::pure::cluster::command::Command;
 use surus::pure::cluster::facts::{DataDirectory, Facts};
 use surus::pure::cluster::sql_facts::SqlFacts;
 use surus::pure::cluster::state::{FailoverRequest, Member};
+use surus::pure::config::POLL_MS_MAX;
 use surus::pure::consensus::Consensus;
 use surus::pure::consensus::event::ConsensusEvent;
 use surus::pure::consensus::founding::FoundingRecord;
@@ -48,6 +49,8 @@ struct Net {
     cut: Vec<(usize, usize)>,
     /// The nodes to which a message about links was sent.
     link_receivers: BTreeSet<usize>,
+    /// Each node's last report about itself, and the time at which it is repeated.
+    reports: Vec<Option<(u64, Facts)>>,
 }
 
 fn facts(i: usize) -> Facts {
@@ -108,6 +111,7 @@ impl Net {
             raft_is_cut: false,
             cut: vec![],
             link_receivers: BTreeSet::new(),
+            reports: vec![None; n],
         };
         for i in 0..n {
             net.queue.push_back((i, Input::Local(Box::new(facts(i)))));
@@ -156,18 +160,33 @@ impl Net {
                     self.queue.push_back((i, Input::Tick));
                 }
             }
+            self.repeat_reports();
             let (due, later) = self.later.drain(..).partition(|(at, _, _)| *at <= self.now);
             self.later = later;
             let due: Vec<(u64, usize, Input)> = due;
             self.queue.extend(due.into_iter().map(|(_, i, input)| (i, input)));
             while let Some((i, input)) = self.queue.pop_front() {
                 if self.up[i] && !(self.raft_is_cut && matches!(input, Input::Raft { .. })) {
+                    if let Input::Local(facts) = &input {
+                        self.reports[i] = Some((self.now + POLL_MS_MAX, (**facts).clone()));
+                    }
                     let step = self.cores[i].handle(self.now, input);
                     let Ok(out) = step.persist(|_| Ok::<(), std::convert::Infallible>(()));
                     self.carry_out(i, out);
                 }
             }
             self.now += 10;
+        }
+    }
+
+    /// A daemon repeats its report periodically, because reports expire. The repetition goes
+    /// first, so that it does not replace a newer report that a test has queued.
+    fn repeat_reports(&mut self) {
+        for (i, report) in self.reports.iter().enumerate() {
+            if let Some((_, facts)) = report.as_ref().filter(|(due, _)| *due <= self.now) {
+                let facts = Facts { round: 0, ..facts.clone() };
+                self.queue.push_front((i, Input::Local(Box::new(facts))));
+            }
         }
     }
 
