@@ -4,8 +4,6 @@ scenario: >-
 source: ha-parity FS-26
 cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 60000, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:
-  # With a vote, the other server would become the arbiter, and the leader would keep its lease.
-  - {at_ms: 10000, fault: {tag: {target: n1, tag: novote}}}
   - {at_ms: 20000, expect: {leader: some}}
   - {at_ms: 20001, fault: {cut_one_way: {from: 0, to: 2, ms: 15000}}}
   - {at_ms: 20001, fault: {cut_one_way: {from: 2, to: 0, ms: 15000}}}

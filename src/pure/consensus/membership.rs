@@ -193,7 +193,7 @@ impl Membership {
     /// Transfers leadership to a voter that reaches a member which this node does not. The first
     /// attempt does not wait for [`TRANSFER_REST_MS`], because the lease may be running out.
     fn transfer_around_failed_link(&mut self, ctx: &Context, tools: &mut Tools) {
-        let Some(member) = self.reach.cut_off_member(ctx) else { return };
+        let Some(member) = self.reach.cut_off_member(ctx, tools.raft.voters()) else { return };
         let is_too_soon = self.rerouted_at.is_some_and(|at| ctx.now < at + TRANSFER_REST_MS);
         if is_too_soon || !ctx.role.is_settled || tools.raft.is_busy() {
             return;

@@ -86,9 +86,15 @@ impl Reach {
         is_due
     }
 
-    /// Returns a member that only other voters reach.
-    pub fn cut_off_member(&self, ctx: &Context) -> Option<RaftId> {
-        self.suspected.keys().copied().find(|id| self.is_cut_off(ctx, *id))
+    /// Returns a member that only other voters reach. A member that reaches only a minority of
+    /// `voters` is not returned. It would depend on one arbiter, so it is better replaced as the
+    /// primary or synchronous standby.
+    pub fn cut_off_member(&self, ctx: &Context, voters: &[RaftId]) -> Option<RaftId> {
+        let has_majority = |member: RaftId| {
+            let is_linked = |id: &&RaftId| **id == member || self.voter_reaches(ctx, **id, member);
+            voters.iter().filter(is_linked).count() * 2 > voters.len()
+        };
+        self.suspected.keys().copied().find(|id| self.is_cut_off(ctx, *id) && has_majority(*id))
     }
 
     /// Returns true if `voter` reaches a majority of `voters` and has a greater reach than the
