@@ -8,7 +8,7 @@ use super::link::{FAIR, LinkProfile};
 use super::rng::Rng;
 use crate::pure::cluster::Millis;
 use crate::pure::consensus::io::Input;
-use crate::pure::consensus::message::Greeting;
+use crate::pure::consensus::message::{Greeting, PeerMessage};
 
 /// The longest wait for a greeting on a new connection, in ms.
 const GREETING_MS: Millis = 2;
@@ -132,7 +132,12 @@ impl Network {
         if !self.is_connected(from, to) {
             return;
         }
-        let [Some(delay), again] = self.delays(from, to, &mut ctx.rng) else { return };
+        // Link probes use a separate random stream, so that they do not shift the timing that
+        // existing scenario files depend on.
+        let mut probe_rng = Rng::new(ctx.now << 25 | (from << 8 | to) as u64);
+        let is_probe = matches!(input, Input::Peer { message: PeerMessage::Link(_), .. });
+        let rng = if is_probe { &mut probe_rng } else { &mut ctx.rng };
+        let [Some(delay), again] = self.delays(from, to, rng) else { return };
         let input = Box::new(input);
         let again = again.map(|delay| (delay, input.clone()));
         ctx.for_daemon(to, delay, DaemonEvent::Input(input));

@@ -1,10 +1,10 @@
 scenario: >-
   The leader is cut off while it stops for a switchover, and hears of no member that has everything. It starts again after a few seconds.
 source: ha-parity SW-8, I-SW-1, I-SW-3
-# The stop begins 1.5 s after the order. A start as a primary counts as a promotion.
+# The stop begins half a second after the order. A start as a primary counts as a promotion.
 cluster: {seed: 2, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:
   - {at_ms: 20000, expect: {leader: some, well: true, promotions: 1}}
   - {at_ms: 20001, fault: switchover}
-  - {at_ms: 21453, fault: {isolate: {target: leader, ms: 13000}}}
+  - {at_ms: 20503, fault: {isolate: {target: leader, ms: 13000}}}
   - {at_ms: 55000, expect: {leader: same, promotions: 2, lost: 0, well: true}}

@@ -7,7 +7,7 @@ story:
   - {at_ms: 14900, expect: {leader: n0}}
   - {at_ms: 15000, fault: {power_cut: {target: n0, ms: 30000}}}
   # It has the lease, and is not promoted yet.
-  - {at_ms: 17950, fault: {isolate: {target: leader, ms: 8000}}}
+  - {at_ms: 17800, fault: {isolate: {target: leader, ms: 8000}}}
   - {at_ms: 18500, expect: {leader: n1, timeline: 2}}
   - {at_ms: 23000, fault: {patch: {synchronous_mode_strict: true}}}
   - {at_ms: 34000, expect: {leader: n1, timeline: 3}}
