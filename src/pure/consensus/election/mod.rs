@@ -32,8 +32,8 @@ const ASK_MS_MAX: Millis = 6400;
 /// A standby that was as far as any other when it was last heard is waited for this long at most, counted from then and
 /// from the question.
 const FURTHEST_MS: Millis = 2000;
-/// The member that an order names is waited for this long while it is not connected: it may have
-/// restarted just now.
+/// Time to wait for the candidate that an operator named, if it is not connected (it may have just
+/// restarted) or is alive but slow to report its position.
 const NAMED_MS: Millis = 2000;
 /// Synchronous standbys that have answered, and still stream from the last leader, are waited for this long at most.
 const DETACH_MS: Millis = 1000;
@@ -168,6 +168,10 @@ impl Election {
         let streams = |id| gossip.facts_of(id).is_some_and(|facts| ctx.cluster.is_to_detach(facts));
         let mut present = asking.answered.intersection(&reachable);
         if ctx.now < asking.since + DETACH_MS && present.any(|id| streams(*id)) {
+            return false;
+        }
+        let is_named_alive = named.is_some_and(|id| gossip.answers(ctx, id));
+        if is_named_alive && ctx.now < asking.since + NAMED_MS {
             return false;
         }
         let late = ctx.now >= asking.until && !asking.lacks_the_furthest(ctx, gossip);

@@ -196,6 +196,14 @@ fn the_named_member_is_waited_for_until_it_has_had_its_time() {
     };
     assert_eq!(looks(0, [1_000, 1_500, 2_999, 3_000]), [false, false, false, true]);
     assert_eq!(looks(1_500, [1_000, 1_500, 1_899, 1_900]), [false, false, false, true]);
+
+    // A candidate that responds to Raft is only slow, and gets the full time.
+    let mut election = Election::new(0);
+    let collected = [1_000, 1_400, 2_999, 3_000].map(|now| {
+        let ctx = example.at(now);
+        election.has_collected(&ctx, &mut Gossip::with_answers(&ctx, &[2]), &mut Outbox::default())
+    });
+    assert_eq!(collected, [false, false, false, true]);
 }
 
 #[test]
