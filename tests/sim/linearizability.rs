@@ -209,7 +209,7 @@ impl Run {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    let most = if is_whole() { 60 } else { 24 };
+    let most = if is_whole() { 60 } else { 36 };
     (0..most).filter(|seed| !Plan::drawn(*seed).standby)
 }
 
