@@ -18,8 +18,6 @@ use surus::sim::plan::Plan;
 use surus::sim::rng::Rng;
 use surus::sim::world::World;
 
-use crate::exhaustive::is_whole;
-
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Act {
     /// It was `from`, and is `to` from now on.
@@ -209,8 +207,7 @@ impl Run {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    let most = if is_whole() { 60 } else { 36 };
-    (0..most).filter(|seed| !Plan::drawn(*seed).standby)
+    (0..60).filter(|seed| !Plan::drawn(*seed).standby)
 }
 
 #[test]
