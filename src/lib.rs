@@ -70,10 +70,12 @@
 //!   instead.
 //! - No event sourcing: a record holds what is known, old logic is never replayed over new charts.
 //! - No log lines from `pure`: its records are the log, and the host prints them.
+mod compat;
 pub mod ctl;
 pub mod demo;
-pub mod host;
-pub mod pure;
-#[cfg(feature = "sim")]
-pub mod sim;
 pub mod tools;
+
+#[cfg(feature = "sim")]
+pub use compat::sim;
+pub use compat::{host, pure};
+pub use surus_statechart as statechart;

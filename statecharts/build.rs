@@ -4,21 +4,16 @@
 //! `EventName`, `Guard`, `Action`, `Activity` and `Delay`, the type `Names` and the table `CHART`;
 //! `src/pure/flow/<id>.rs` includes it. Names and data, never logic. A broken chart fails the build
 //! with a sentence. `$OUT_DIR/built_in.rs` holds the JSON texts for `surus chart`.
-#[allow(dead_code)]
-#[path = "../src/pure/chart/mod.rs"]
-mod chart;
-
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use chart::{Chart, Edge, StateRow, Text};
+use surus_statechart::{Chart, Edge, StateRow, Text};
 
 fn main() {
-    let home = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("statecharts");
+    let home = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("../../statecharts");
     let out = PathBuf::from(variable("OUT_DIR"));
-    println!("cargo::rerun-if-changed=statecharts");
-    println!("cargo::rerun-if-changed=src/pure/chart");
+    println!("cargo::rerun-if-changed={}", home.display());
     let mut faults = vec![];
     let mut built_in = String::from("&[\n");
     for file in charts_in(&home) {
@@ -90,10 +85,10 @@ fn code(chart: &Chart) -> String {
     }
     code.push_str(
         "/// The chart's vocabulary.\n#[derive(Clone, Copy, Debug)]\npub struct Names;\n\n\
-         impl crate::pure::chart::Names for Names {\n\
+         impl crate::chart::Names for Names {\n\
          type State = State;\ntype EventName = EventName;\ntype Guard = Guard;\n\
          type Action = Action;\ntype Activity = Activity;\ntype Delay = Delay;\n\
-         const CHART: &'static crate::pure::chart::Chart = &CHART;\n}\n\n",
+         const CHART: &'static crate::chart::Chart = &CHART;\n}\n\n",
     );
     table(&mut code, chart);
     code
@@ -117,10 +112,10 @@ fn names(code: &mut String, kind: &str, names: &[Text], docs: &[Text]) {
     let index = if names.is_empty() { "" } else { "fn index(self) -> usize {\nself as usize\n}\n" };
     let _ = write!(
         code,
-        "}}\n\nimpl crate::pure::chart::Name for {kind} {{\n\
+        "}}\n\nimpl crate::chart::Name for {kind} {{\n\
          const ALL: &'static [({kind}, &'static str)] = &[{all}];\n{index}}}\n\n\
          impl {kind} {{\n/// The name as the chart writes it.\n\
-         pub fn name(self) -> &'static str {{\ncrate::pure::chart::Name::text(self)\n}}\n}}\n\n\
+         pub fn name(self) -> &'static str {{\ncrate::chart::Name::text(self)\n}}\n}}\n\n\
          impl std::fmt::Display for {kind} {{\n\
          fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {{\n\
          out.pad(self.name())\n}}\n}}\n\n"
@@ -133,12 +128,11 @@ fn pascal(name: &str) -> String {
 }
 
 fn table(code: &mut String, chart: &Chart) {
-    let types =
-        "use crate::pure::chart::{Chart, Edge, StateRow, Trigger};\nuse std::borrow::Cow;\n";
+    let types = "use crate::chart::{Chart, Edge, StateRow, Trigger};\nuse std::borrow::Cow;\n";
     let texts = |words: &[Text]| words.iter().map(|word| text(word) + ", ").collect::<String>();
     let _ = write!(
         code,
-        "/// The chart as a table.\npub static CHART: crate::pure::chart::Chart = table::CHART;\n\n\
+        "/// The chart as a table.\npub static CHART: crate::chart::Chart = table::CHART;\n\n\
          mod table {{\n{types}\
          static STATES: &[StateRow] = &[\n{states}];\nstatic EDGES: &[Edge] = &[\n{edges}];\n\
          static WORDS: [&[Cow<'static, str>]; 5] = [&[{events}], &[{guards}], &[{actions}], \

@@ -9,7 +9,7 @@ use super::args::MoveMember;
 use super::client::{Client, Response, base};
 use super::membership::path_of;
 use super::output::line;
-use crate::pure::problem::Problem;
+use surus_pure::problem::Problem;
 
 /// Longest wait for an answer: a member looks for ten seconds whether it reaches the one that has moved.
 const ANSWER_WAIT: Duration = Duration::from_secs(15);

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde_json::Value;
 
 use super::members::Member;
-use crate::pure::config::Tags;
-use crate::pure::doctor::{Finding, Severity};
+use surus_pure::config::Tags;
+use surus_pure::doctor::{Finding, Severity};
 
 /// A balancer that asks less often, in ms, finds a new leader late.
 const EVERY_MS_MAX: u64 = 10_000;

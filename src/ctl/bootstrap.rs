@@ -5,22 +5,22 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 
 use super::output::line;
-use crate::host::config::{find_bin_dir, load_file};
-use crate::host::member::local_host;
-use crate::host::postgres::Connection;
-use crate::host::postgres::account::Account;
-use crate::host::postgres::bootstrap_marker::trusting_hba;
-use crate::host::postgres::create::{
+use surus_host::config::{find_bin_dir, load_file};
+use surus_host::member::local_host;
+use surus_host::postgres::Connection;
+use surus_host::postgres::account::Account;
+use surus_host::postgres::bootstrap_marker::trusting_hba;
+use surus_host::postgres::create::{
     POST_BOOTSTRAP_OPTIONS, bootstrap_arguments, initdb_arguments, script_dsn,
 };
-use crate::host::postgres::files::Files;
-use crate::host::postgres::processes::beside;
-use crate::pure::config::command_words;
-use crate::pure::config::redact::redacted_text;
-use crate::pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Postgresql};
-use crate::pure::postgres::recovery::restored;
-use crate::pure::postgres::settings::conf_settings;
-use crate::pure::problem::Problem;
+use surus_host::postgres::files::Files;
+use surus_host::postgres::processes::beside;
+use surus_pure::config::command_words;
+use surus_pure::config::redact::redacted_text;
+use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Postgresql};
+use surus_pure::postgres::recovery::restored;
+use surus_pure::postgres::settings::conf_settings;
+use surus_pure::problem::Problem;
 
 const MIB: u64 = 1 << 20;
 /// An empty cluster with its first WAL, and room for a few segments more.

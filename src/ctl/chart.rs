@@ -9,9 +9,9 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Subcommand;
 
-use crate::pure::chart::step::{self, Crossing, Interpreter, Walk};
-use crate::pure::chart::{Chart, Fault, Text, Trigger, draw};
-pub use crate::pure::flow::BUILT_IN;
+use surus_pure::chart::step::{self, Crossing, Interpreter, Walk};
+use surus_pure::chart::{Chart, Fault, Text, Trigger, draw};
+pub use surus_pure::flow::BUILT_IN;
 
 /// `surus chart …`
 #[derive(Debug, Subcommand)]

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use super::args::ClientOptions;
 use super::{Outcome, Stop};
-use crate::host::config;
-pub use crate::host::rest_client::{
+use surus_host::config;
+pub use surus_host::rest_client::{
     ACTION_WAIT, Client, Response, base, configured_doors, listens, own_doors, parse,
 };
-use crate::pure::config::{Config, Fault, fingerprint};
+use surus_pure::config::{Config, Fault, fingerprint};
 
 /// A longer silence is a failure to a command that waits.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

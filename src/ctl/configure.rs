@@ -11,10 +11,10 @@ use super::args::{Cluster, EditConfig};
 use super::client::{ACTION_WAIT, Client};
 use super::output::{line, sorted, yaml};
 use super::{Outcome, members, prompt};
-use crate::pure::cluster::merge::merge;
-use crate::pure::config::yaml_value;
-use crate::pure::patroni::dynamic::{in_one_spelling, warnings};
-use crate::pure::problem::ResultExt;
+use surus_pure::cluster::merge::merge;
+use surus_pure::config::yaml_value;
+use surus_pure::patroni::dynamic::{in_one_spelling, warnings};
+use surus_pure::problem::ResultExt;
 
 pub fn show(client: &Client, task: &Cluster) -> Outcome {
     let (scope, _) = members::cluster(client, task.cluster.as_deref())?;

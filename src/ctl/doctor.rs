@@ -8,8 +8,8 @@ use super::args::{Doctor, Format};
 use super::client::{Client, parse};
 use super::output::{self, Column, Row, line};
 use super::{Outcome, Stop, balancers, members, methods};
-use crate::pure::doctor::{Finding, Severity};
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::doctor::{Finding, Severity};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Exit codes as Nagios reads them.
 const UNKNOWN: i32 = 3;

@@ -8,10 +8,10 @@ use serde_json::{Map, Value, json};
 
 use super::client::{self, Client};
 use super::{Outcome, Stop, output};
-use crate::host::dump::from_state_dir;
-use crate::pure::dump::SCHEMA;
-use crate::pure::dump::text::text;
-use crate::pure::patroni::json::dumps;
+use surus_host::dump::from_state_dir;
+use surus_pure::dump::SCHEMA;
+use surus_pure::dump::text::text;
+use surus_pure::patroni::json::dumps;
 
 /// Print everything a node knows
 #[derive(Parser, Debug)]

@@ -6,8 +6,8 @@ use super::args::{Events, Format};
 use super::client::{Client, parse};
 use super::output::{self, Column, Row, line};
 use super::{Outcome, members};
-use crate::pure::patroni::events::time;
-use crate::pure::patroni::quantity;
+use surus_pure::patroni::events::time;
+use surus_pure::patroni::quantity;
 
 const COLUMNS: [Column; 6] = [
     Column::left("at").headed("Time"),

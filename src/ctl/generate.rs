@@ -5,14 +5,14 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::output::yaml;
-use crate::host::postgres::Connection;
-use crate::host::postgres::home_files::with_home_files;
-use crate::host::postgres::session::Session;
-use crate::pure::config::Secret;
-use crate::pure::postgres::conninfo::parse_conninfo;
-use crate::pure::postgres::hba_login::{Login, Way, refusal};
-use crate::pure::postgres::owned::is_from_local;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_host::postgres::Connection;
+use surus_host::postgres::home_files::with_home_files;
+use surus_host::postgres::session::Session;
+use surus_pure::config::Secret;
+use surus_pure::postgres::conninfo::parse_conninfo;
+use surus_pure::postgres::hba_login::{Login, Way, refusal};
+use surus_pure::postgres::owned::is_from_local;
+use surus_pure::problem::{Problem, ResultExt};
 
 const SERVER: &str = "SELECT json_build_object(
     'cluster_name', current_setting('cluster_name'), 'port', current_setting('port')::int,
@@ -133,7 +133,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::pure::config::{Fault, read_parts};
+    use surus_pure::config::{Fault, read_parts};
 
     #[test]
     fn a_login_that_only_the_socket_admits_uses_it() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::pure::doctor::{Finding, Severity};
+use surus_pure::doctor::{Finding, Severity};
 
 /// Names of the methods by which one member was not copied in the last 30 days; `None`: it does not tell.
 pub type Untried = Option<BTreeSet<String>>;

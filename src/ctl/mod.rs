@@ -52,7 +52,7 @@ use clap::{CommandFactory, FromArgMatches};
 
 pub use self::args::DoctorAlone;
 use self::args::{Arguments, Task};
-use crate::pure::problem::Problem;
+use surus_pure::problem::Problem;
 
 /// The reason for which a command ends early.
 #[derive(Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ fn perform(arguments: &Arguments) -> Outcome {
     if let Task::Version(task) = &arguments.task
         && task.cluster.is_none()
     {
-        output::line(&format!("patronictl version {}", crate::pure::patroni::PATRONI_VERSION));
+        output::line(&format!("patronictl version {}", surus_pure::patroni::PATRONI_VERSION));
         return Ok(());
     }
     if arguments.group.is_some() {

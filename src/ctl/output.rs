@@ -7,7 +7,7 @@ use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, Table
 use serde_json::{Map, Value};
 
 use super::args::Format;
-use crate::pure::patroni::json;
+use surus_pure::patroni::json;
 
 /// One column: its key in the rows, its heading in a drawn table, and its side.
 #[derive(Clone, Copy, Debug)]
@@ -267,7 +267,7 @@ mod tests {
         let drawn = yaml(&value);
         let its = |line: &str| line.starts_with("archive_command: ") && line.contains(long.trim());
         assert!(drawn.lines().any(its), "{drawn}");
-        assert_eq!(crate::pure::config::yaml_value(&drawn), Ok(value), "{drawn}");
+        assert_eq!(surus_pure::config::yaml_value(&drawn), Ok(value), "{drawn}");
     }
 
     #[test]

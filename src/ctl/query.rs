@@ -12,11 +12,11 @@ use super::client::Client;
 use super::members::{self, Member};
 use super::output::{self, Column, Row, line};
 use super::{Outcome, list};
-use crate::host::postgres::refusal::sqlstate;
-use crate::host::postgres::session::{CONNECT_TIMEOUT, Session, Table};
-use crate::pure::config::scalar::python_text;
-use crate::pure::problem::Problem;
 use login::Login;
+use surus_host::postgres::refusal::sqlstate;
+use surus_host::postgres::session::{CONNECT_TIMEOUT, Session, Table};
+use surus_pure::config::scalar::python_text;
+use surus_pure::problem::Problem;
 
 /// Name of the session, as patronictl's.
 const APPLICATION: &str = "Patroni ctl";
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::made_up;
-    use crate::host::postgres::made_up::{answering, listening};
+    use surus_host::postgres::made_up::{answering, listening};
 
     #[test]
     fn an_error_is_its_sqlstate() {

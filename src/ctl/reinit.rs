@@ -11,7 +11,7 @@ use super::members::{self, Member};
 use super::output::{self, line};
 use super::restart::failed;
 use super::{Outcome, progress, prompt};
-use crate::pure::problem::Problem;
+use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
 /// Limit for an accepted build to begin.

@@ -10,8 +10,8 @@ use super::list;
 use super::output::line;
 use super::row::Layout;
 use super::{Outcome, Stop, prompt};
-use crate::host::{dump, removal};
-use crate::pure::config::Config;
+use surus_host::{dump, removal};
+use surus_pure::config::Config;
 
 const AWARE: &str = "Yes I am aware";
 

@@ -7,10 +7,10 @@ use clap::Args;
 use serde_json::Value;
 
 use super::output::line;
-use crate::pure::flow::any as flows;
-use crate::pure::problem::{Problem, ResultExt, problem};
-use crate::pure::replay::history::{History, Transition};
-use crate::pure::replay::{Again, Outcome};
+use surus_pure::flow::any as flows;
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::replay::history::{History, Transition};
+use surus_pure::replay::{Again, Outcome};
 
 /// `surus replay …`
 #[derive(Args, Debug)]

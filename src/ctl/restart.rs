@@ -8,8 +8,8 @@ use super::client::{ACTION_WAIT, Client, Response};
 use super::members::{self, Member};
 use super::output::{self, line};
 use super::{Outcome, Stop, moment, prompt};
-use crate::pure::config::Dynamic;
-use crate::pure::problem::Problem;
+use surus_pure::config::Dynamic;
+use surus_pure::problem::Problem;
 
 const SHORT_WAIT: Duration = Duration::from_secs(30);
 
@@ -95,7 +95,7 @@ fn conditions(task: &Restart, at: Option<&str>) -> Outcome<Value> {
         }
     };
     if !version.is_empty() {
-        if crate::pure::patroni::restart::version(&version).is_none() {
+        if surus_pure::patroni::restart::version(&version).is_none() {
             return Err(format!("PostgreSQL version {version} is not like 15.4 or 9.6.2").into());
         }
         body["postgres_version"] = version.into();

@@ -6,7 +6,7 @@ use super::args::{DcsGet, Dsn, History, RoleChoice, Version};
 use super::client::{Client, parse};
 use super::members::{self, Member};
 use super::output::{self, Column, Row, line};
-use crate::pure::patroni::PATRONI_VERSION;
+use surus_pure::patroni::PATRONI_VERSION;
 
 const HISTORY: [Column; 5] = [
     Column::right("TL"),

@@ -13,8 +13,8 @@ use super::client::{Client, Response};
 use super::members::{self, Member};
 use super::output::line;
 use super::{Outcome, Stop, prompt};
-use crate::pure::flow::node::State;
-use crate::pure::patroni::quantity;
+use surus_pure::flow::node::State;
+use surus_pure::patroni::quantity;
 
 const POLL: Duration = Duration::from_millis(500);
 

@@ -8,7 +8,7 @@ use super::moment;
 use super::output::{self, line};
 use super::steps::Steps;
 use super::{Outcome, list, prompt};
-use crate::pure::config::{SynchronousMode, Tags};
+use surus_pure::config::{SynchronousMode, Tags};
 
 /// The request that both commands send.
 #[derive(Default)]

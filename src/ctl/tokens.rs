@@ -8,12 +8,12 @@ use super::Outcome;
 use super::args::{Format, JoinRole, NewToken, Token, TokenTask};
 use super::client::{Client, parse};
 use super::output::{self, Column, Row, line};
-use crate::host::peer::OwnKeys;
-use crate::pure::cluster::tokens::TokenRole;
-use crate::pure::config::JoinToken;
-use crate::pure::patroni::quantity;
-use crate::pure::patroni::tokens::Issuers;
-use crate::pure::problem::ResultExt;
+use surus_host::peer::OwnKeys;
+use surus_pure::cluster::tokens::TokenRole;
+use surus_pure::config::JoinToken;
+use surus_pure::patroni::quantity;
+use surus_pure::patroni::tokens::Issuers;
+use surus_pure::problem::ResultExt;
 
 const COLUMNS: [Column; 5] = [
     Column::left("Token"),
@@ -75,7 +75,7 @@ pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)
 fn list(client: &Client, format: Format) -> Outcome {
     let body = client.any("/tokens").and_then(parse)?;
     if format == Format::Json {
-        line(&crate::pure::patroni::json::dumps(&body));
+        line(&surus_pure::patroni::json::dumps(&body));
         return Ok(());
     }
     let rows: Vec<Row> = body["tokens"].as_array().into_iter().flatten().map(row).collect();

@@ -1,7 +1,7 @@
 //! The members as a tree of replication.
 use serde_json::Value;
 
-use crate::pure::config::Tags;
+use surus_pure::config::Tags;
 
 /// Parents before children; a parent is the `replicatefrom` tag's member, else the leader.
 pub fn tree(members: Vec<Value>) -> Vec<Value> {

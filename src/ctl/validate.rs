@@ -2,10 +2,10 @@
 use std::path::Path;
 
 use super::output::{line, sorted, yaml};
-use crate::host::config::{
+use surus_host::config::{
     check_host, check_ports, check_prerequisites, check_settings, examine, exposures, whole,
 };
-use crate::pure::config::redact::redacted;
+use surus_pure::config::redact::redacted;
 
 /// Prints every fault and warning with its key and line; answers the exit code: 1 if there are
 /// faults, else 0. `ignore_listen_port` is for a node that is running already. `print` shows a good

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Error, Result, ensure};
 
 use super::plan::Plan;
-use crate::host::programs::{find_bin_dir, program_version};
-use crate::pure::config::load;
-use crate::pure::postgres::version::MANAGED;
+use surus_host::programs::{find_bin_dir, program_version};
+use surus_pure::config::load;
+use surus_pure::postgres::version::MANAGED;
 
 /// A directory with a complete set of programs.
 #[derive(Clone, Debug, PartialEq, Eq)]

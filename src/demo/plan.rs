@@ -268,7 +268,7 @@ mod tests {
         for k in 0..plan.nodes {
             let text = plan.yaml(k).expect("it can be written");
             let env = std::collections::BTreeMap::new();
-            let config = crate::pure::config::load(Path::new("surus.yml"), &text, &env);
+            let config = surus_pure::config::load(Path::new("surus.yml"), &text, &env);
             let config = config.expect("it has no faults");
             assert_eq!(config.warnings, Vec::<String>::new());
             assert_eq!(config.watchdog.mode, "off");

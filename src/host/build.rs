@@ -23,11 +23,11 @@ use super::restored::restored;
 use super::rng::random_id;
 use super::store::{Loaded, SledLog};
 use super::{consensus_thread, directories, lost_state, rest};
-use crate::pure::cluster::RaftId;
-use crate::pure::config::Config;
-use crate::pure::consensus::quorum_loss::last_state;
-use crate::pure::problem::{Problem, ResultExt, problem};
-use crate::pure::view::{LocalView, View};
+use surus_pure::cluster::RaftId;
+use surus_pure::config::Config;
+use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::view::{LocalView, View};
 
 /// A node that is built and does not run yet.
 pub struct Built {
@@ -199,7 +199,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     /// Its new log has lower numbers: the node would follow no leader until it has as many entries.
     #[test]

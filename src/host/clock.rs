@@ -2,7 +2,7 @@
 use jiff::Timestamp;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// CLOCK_BOOTTIME in milliseconds: monotonic, and suspend counts.
 pub fn now() -> Millis {
@@ -45,7 +45,7 @@ mod tests {
         let test = std::env::current_exe().expect("a test has a file");
         let mut sleeper = Command::new("unshare");
         sleeper.args(["--time", "--fork", "--boottime", SLEPT]).arg(test).env(ROLE, "1");
-        sleeper.args(["host::clock::tests::sleeper", "--exact", "--nocapture"]);
+        sleeper.args(crate::testing::only_test(module_path!(), "sleeper")).arg("--nocapture");
         let Some(ended) = sleeper.output().ok().filter(|ended| ended.status.success()) else {
             return eprintln!("SKIPPED: no time namespaces here");
         };

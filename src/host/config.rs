@@ -14,15 +14,15 @@ use serde_json::Value;
 use super::environment::is_private_variable;
 use super::exposed::{exposed_secret, exposure};
 use super::postgres::account::Account;
-use crate::pure::config::faults::Place;
-use crate::pure::config::{
+use surus_pure::config::faults::Place;
+use surus_pure::config::{
     self, Config, Fault, Reading, named_password_files, password_file, read_for_client, read_parts,
 };
 
 pub use super::programs::find_bin_dir;
-pub(crate) use conditions::check_settings;
+pub use conditions::check_settings;
 pub use conditions::{check_host, check_ports, raft_pki, raft_pki_at_start};
-pub(crate) use prerequisites::check_prerequisites;
+pub use prerequisites::check_prerequisites;
 
 /// The variable that carries a whole configuration where there is no file.
 const WHOLE: &str = "PATRONI_CONFIGURATION";

@@ -18,13 +18,13 @@ use super::rng::random_id;
 use super::store::{Identity, Loaded, LogStore, LogWrite, LogWriter, PrivateKey, SledLog};
 use super::ticker::Ticker;
 use super::{clock, lost_state};
-use crate::pure::cluster::state::Member;
-use crate::pure::config::{Config, Dynamic, JoinToken};
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::io::Options;
-use crate::pure::consensus::message::HeardOf;
-use crate::pure::problem::{Problem, ResultExt};
-use crate::pure::view::View;
+use surus_pure::cluster::state::Member;
+use surus_pure::config::{Config, Dynamic, JoinToken};
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::io::Options;
+use surus_pure::consensus::message::HeardOf;
+use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::view::View;
 
 /// Results of durable writes, by the number of the write.
 type WriteResults = mpsc::UnboundedReceiver<(u64, io::Result<Duration>)>;
@@ -85,7 +85,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let record = aware_of_cluster(record, access.token(), &scope);
     let hello = hello(&scope, &parts, &member, &record);
     let options = options(&parts, member, record, access.token())?;
-    let core = crate::pure::consensus::Consensus::new(options);
+    let core = surus_pure::consensus::Consensus::new(options);
     let (peers, events) = Peers::spawn(&config.raft.bind_addr, hello.clone(), access)
         .await
         .map_err(|error| error.to_string())?;

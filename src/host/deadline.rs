@@ -1,10 +1,10 @@
 //! The lease's deadline: the consensus moves it, and the node's guard is bound to it.
 use std::sync::{Arc, Mutex};
 
-use crate::host::guard::GuardHandle;
-use crate::host::watchdog::Watchdog;
-use crate::pure::cluster::Millis;
-use crate::pure::watchdog::{Step, step};
+use crate::guard::GuardHandle;
+use crate::watchdog::Watchdog;
+use surus_pure::cluster::Millis;
+use surus_pure::watchdog::{Step, step};
 
 /// The deadline in force, with the guard and the watchdog that follow it.
 #[derive(Default)]
@@ -63,9 +63,9 @@ mod tests {
     use std::os::unix::fs::OpenOptionsExt;
 
     use super::*;
-    use crate::host::guard::Guard;
-    use crate::pure::cluster::NEVER;
-    use crate::pure::config;
+    use crate::guard::Guard;
+    use surus_pure::cluster::NEVER;
+    use surus_pure::config;
 
     /// The guard would be armed for one lease until the end of another.
     #[test]

@@ -10,10 +10,10 @@ use super::postgres::account::Account;
 use super::postgres::files::Files;
 use super::postgres::inhabitants::real_path;
 use super::postgres::processes::blocking;
-use crate::pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective, overlap};
-use crate::pure::postgres::settings::directories;
-use crate::pure::postgres::state::Role;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective, overlap};
+use surus_pure::postgres::settings::directories;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 const PGPASS: &str = "postgresql.pgpass";
 const CONFIG_DIR: &str = "postgresql.config_dir";
@@ -178,7 +178,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     /// A node has any of them one day, and PostgreSQL does not start without its directories.
     #[tokio::test]

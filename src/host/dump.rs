@@ -5,9 +5,9 @@ use super::clock;
 use super::journal::Journal;
 use super::restored::restored;
 use super::store::SledLog;
-use crate::pure::config::{Config, redact};
-use crate::pure::consensus::quorum_loss::last_state;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::config::{Config, redact};
+use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Makes the dump of a stopped node from its state directory.
 ///
@@ -56,8 +56,8 @@ pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::store::Identity;
-    use crate::pure::config::load;
+    use crate::store::Identity;
+    use surus_pure::config::load;
 
     /// They show what the daemon did last.
     #[test]

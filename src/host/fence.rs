@@ -44,7 +44,7 @@ mod tests {
     use rustix::fs::{OFlags, fcntl_setfl};
 
     use super::*;
-    use crate::pure::config::Log;
+    use surus_pure::config::Log;
 
     const ROLE: &str = "SURUS_TEST_END";
 
@@ -68,7 +68,7 @@ mod tests {
     fn exit_code_tells_whether_another_start_may_help() {
         let code = |end: &str| {
             let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-            daemon.args(["host::fence::tests::daemon", "--exact"]).env(ROLE, end);
+            daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, end);
             daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
             daemon.status().expect("it runs").code()
         };
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn the_reason_of_an_end_is_in_the_log() {
         let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-        daemon.args(["host::fence::tests::daemon", "--exact"]).env(ROLE, "log and fence");
+        daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "log and fence");
         let ended = daemon.output().expect("it runs");
         let said = String::from_utf8_lossy(&ended.stderr);
         assert!(said.contains("this node stops"), "{said}");
@@ -93,7 +93,10 @@ mod tests {
         while full.write(&[b'x'; 4096]).is_ok_and(|written| written > 0) {}
         fcntl_setfl(&full, OFlags::empty()).expect("a flag");
         let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-        daemon.args(["host::fence::tests::daemon", "--exact", "--nocapture"]).env(ROLE, "halt");
+        daemon
+            .args(crate::testing::only_test(module_path!(), "daemon"))
+            .arg("--nocapture")
+            .env(ROLE, "halt");
         daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(full);
         let ended = daemon.status().expect("it runs");
         assert_eq!(ended.signal(), Some(libc::SIGALRM));

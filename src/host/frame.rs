@@ -3,10 +3,10 @@
 //!
 //! All input comes from the network, so every part is checked: raft-rs panics on some messages that
 //! parse, and treats others as commands that only the own process may give.
-use crate::pure::consensus::message::PeerMessage;
-use crate::pure::problem::{Problem, ResultExt, problem};
 use protobuf::Message as _;
 use raft::eraftpb::{Message, MessageType};
+use surus_pure::consensus::message::PeerMessage;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Largest frame on the wire, kind byte included: 8 MiB.
 pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;

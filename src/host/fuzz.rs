@@ -11,8 +11,8 @@ use super::postgres::bootstrap_marker::BootstrapMarker;
 use super::postgres::{check_settings, passfile, replica, upstream};
 pub use super::rest::fuzz::rest_listener;
 use super::rest::{access, read};
-use crate::pure::config::HostPort;
-use crate::pure::postgres::recovery;
+use surus_pure::config::HostPort;
+use surus_pure::postgres::recovery;
 
 pub use consensus::{consensus_inputs, stored_log};
 

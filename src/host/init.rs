@@ -97,7 +97,7 @@ mod tests {
     use std::os::unix::process::ExitStatusExt;
 
     use super::*;
-    use crate::host::fence::HALTED;
+    use crate::fence::HALTED;
 
     /// It tells the container's supervisor that another start changes nothing.
     #[test]

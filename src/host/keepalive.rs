@@ -3,7 +3,7 @@ use std::os::fd::AsFd;
 
 use rustix::net::sockopt;
 
-use crate::pure::keepalive::{IDLE, INTERVAL, PROBES, USER_TIMEOUT};
+use surus_pure::keepalive::{IDLE, INTERVAL, PROBES, USER_TIMEOUT};
 
 /// Makes the connection fail when its peer has lost power or rebooted. Connections accepted from a
 /// listening socket inherit the options.

@@ -11,8 +11,8 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
 
 use super::postgres::tls::certificates;
-use crate::pure::config::Secret;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::config::Secret;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 const OLD_FORM: &str = "its password protects it in an old form; convert it \
                         (openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out NEW)";

@@ -2,8 +2,8 @@
 use tokio::sync::oneshot;
 
 use super::store::PrivateKey;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::problem::Problem;
 
 /// The next keys, and the caller that waits for them.
 pub type Next = (Vec<PrivateKey>, oneshot::Sender<Result<NodeKey, Problem>>);

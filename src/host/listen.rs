@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener, ToSocket
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 
 use super::keepalive;
-use crate::pure::config::{HostPort, is_loopback};
+use surus_pure::config::{HostPort, is_loopback};
 
 /// Connections that may wait to be accepted, as in Rust's own listeners.
 const BACKLOG: i32 = 128;

@@ -15,11 +15,11 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt};
 
-use crate::pure::config::Log;
-use crate::pure::problem::{Problem, ResultExt};
 use files::Files;
 use line::Line;
 use queue::Sink;
+use surus_pure::config::Log;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// The variable that overrides the configured level by a filter of targets.
 const FILTER: &str = "SURUS_LOG";

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::rest_client::Client;
-use crate::pure::config::Config;
+use surus_pure::config::Config;
 
 /// Advice about this node's `raft.data_dir`, in one sentence; asks the other nodes over REST, which
 /// takes seconds.

@@ -9,11 +9,11 @@ use super::postgres::held::Held;
 use super::postgres::home_files::with_home_files;
 use super::postgres::{Connection, Server};
 use super::programs::unknown_security_setting;
-use crate::pure::cluster::state::Member;
-pub use crate::pure::config::own_logins::local_host;
-use crate::pure::config::{Config, Postgresql};
-use crate::pure::postgres::connection_security::refused_in_own_sessions;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::cluster::state::Member;
+pub use surus_pure::config::own_logins::local_host;
+use surus_pure::config::{Config, Postgresql};
+use surus_pure::postgres::connection_security::refused_in_own_sessions;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The member that this node's own file describes, which names no key.
 pub fn member_of(config: &Config) -> Member {
@@ -99,7 +99,7 @@ fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     /// The others reach it by what it says, and judge it by its tags.
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let executable = std::fs::Permissions::from_mode(0o755);
         std::fs::set_permissions(home.path(), executable.clone()).expect("chmod");
-        for name in crate::host::programs::PROGRAMS {
+        for name in crate::programs::PROGRAMS {
             let path = home.path().join(name);
             std::fs::write(&path, "#!/bin/sh\necho 'postgres (PostgreSQL) 13.9'\n")
                 .expect("written");

@@ -13,10 +13,10 @@ use super::postgres::account::Account;
 use super::postgres::files::Files;
 use super::postgres::rights::is_roots;
 
-use crate::pure::config::Postgresql;
-use crate::pure::postgres::connection_security::unknown_to;
-use crate::pure::postgres::version::{MANAGED, Version};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::Postgresql;
+use surus_pure::postgres::connection_security::unknown_to;
+use surus_pure::postgres::version::{MANAGED, Version};
+use surus_pure::problem::{Problem, problem};
 
 /// Programs without which Surus does not start. `check_prerequisites` reports the others.
 pub const PROGRAMS: [&str; 6] =
@@ -198,8 +198,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::host::postgres::made_up::install;
-    use crate::pure::config::load;
+    use crate::postgres::made_up::install;
+    use surus_pure::config::load;
 
     /// A new node has no data yet; its leader's version counts.
     #[test]

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use super::consensus::{Consensus, KEYS_WRITTEN};
 use super::peer::{KEYS_MAX, OwnKeys};
 use super::store::{LogWrite, PrivateKey};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Draws another key; answered with it when it is on the disk. The log names it soon after.
 #[derive(Message)]

@@ -19,7 +19,7 @@ use super::durable;
 use super::postgres::files::Files;
 use super::postgres::inhabitants::real_path;
 use super::postgres::ownership::outside;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Beginning of the names of directories that hold an earlier state.
 const ASIDE: &str = "removed-";

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::{Config, Dynamic};
-use crate::pure::consensus::saved::SnapshotKey;
-use crate::pure::doctor::HostFacts;
-use crate::pure::operation::ReinitOptions;
-use crate::pure::patroni::failsafe::PromiseRequest;
-use crate::pure::problem::Problem;
-use crate::pure::view::{LocalView, View};
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::config::{Config, Dynamic};
+use surus_pure::consensus::saved::SnapshotKey;
+use surus_pure::doctor::HostFacts;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::failsafe::PromiseRequest;
+use surus_pure::problem::Problem;
+use surus_pure::view::{LocalView, View};
 
 /// Shortest wait for a change in ms: by then a majority that is there has an arbiter, also after a failure.
 const PROPOSE_WAIT_MS_MIN: Millis = 10_000;
@@ -89,7 +89,7 @@ pub struct Handle {
 impl Handle {
     /// That of a node with this file, which publishes nothing and takes no requests.
     pub(crate) fn made_up(file: &str) -> Handle {
-        let config = crate::pure::config::load("surus.yml".as_ref(), file, &Default::default());
+        let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle {
             config: Arc::new(std::sync::RwLock::new(Arc::new(config.expect("it is sound")))),
             view: watch::channel(Default::default()).1,

@@ -31,9 +31,9 @@ use self::local::Local;
 use self::pins::Pins;
 use self::tcp::Tcp;
 use super::rest::socket;
-use crate::pure::config::Config;
-use crate::pure::patroni::{basic_auth, json, rights};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::config::Config;
+use surus_pure::patroni::{basic_auth, json, rights};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use self::doors::{base, configured_doors, own_doors};
 
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Creates a client for the cluster at `door`, which can differ from the cluster of `config`.
-    pub(crate) fn for_target(config: Option<Config>, door: String, pin: Option<String>) -> Client {
+    pub fn for_target(config: Option<Config>, door: String, pin: Option<String>) -> Client {
         Client { has_explicit_target: true, ..Client::pinned(config, vec![door], pin) }
     }
 
@@ -247,7 +247,7 @@ pub fn listens(door: &str) -> bool {
 }
 
 /// Returns an agent for another program's HTTP API. It uses TCP keepalives and has no TLS.
-pub(crate) fn plain_agent(config: ureq::config::Config) -> Agent {
+pub fn plain_agent(config: ureq::config::Config) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(Tcp);
     Agent::with_parts(config, connector, DefaultResolver::default())
 }

@@ -10,11 +10,11 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use serde_json::Value;
 
 use super::store::Loaded;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::log::MemoryLog;
-use crate::pure::consensus::message_filter::{PLACE_MAX, can_be};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::log::MemoryLog;
+use surus_pure::consensus::message_filter::{PLACE_MAX, can_be};
+use surus_pure::problem::{Problem, problem};
 
 const WAY_OUT: &str = "start the version that wrote it; if it was damaged, raft.data_dir may be moved \
                        aside only while the other nodes have a majority without this one (`surus ctl \

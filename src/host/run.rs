@@ -17,9 +17,9 @@ use super::signals::Signals;
 use super::systemd::Notifier;
 use super::without_root::leave_root;
 use super::{config, log, watchdog};
-use crate::pure::config::Config;
-use crate::pure::operation::VOTE_MS_MAX;
-use crate::pure::problem::Problem;
+use surus_pure::config::Config;
+use surus_pure::operation::VOTE_MS_MAX;
+use surus_pure::problem::Problem;
 
 /// Runs the daemon in the foreground; its exit code.
 pub fn run(path: &Path) -> i32 {
@@ -187,11 +187,11 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::host::node::certificates::Warned;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::callback::{Action, Call};
-    use crate::host::secrets::shown;
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::node::certificates::Warned;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::callback::{Action, Call};
+    use crate::secrets::shown;
+    use surus_pure::cluster::sql_facts::SqlFacts;
 
     const ROLE: &str = "SURUS_TEST_PREPARED";
 
@@ -270,7 +270,7 @@ mod tests {
             raft: {data_dir: /d, self_addr: 'h:2', password: zebra-1}\n";
         std::fs::write(&file, text).expect("written");
         let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-        daemon.args(["host::run::tests::daemon", "--exact"]).env(ROLE, file);
+        daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, file);
         let ended = daemon.output().expect("it runs");
         assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
     }

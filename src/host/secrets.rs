@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
-use crate::pure::config::redact::{HIDDEN, named_secrets, redacted_text};
-use crate::pure::config::{Config, JoinToken, PgUser, Secret};
+use surus_pure::config::redact::{HIDDEN, named_secrets, redacted_text};
+use surus_pure::config::{Config, JoinToken, PgUser, Secret};
 
 /// Shortest secret that is replaced: a shorter one would match everywhere.
 const SECRET_CHARS_MIN: usize = 4;
@@ -216,7 +216,7 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, authentication: \
             {superuser: {username: d, password: word-6}, replication: {username: e, password: word-7}, \
             rewind: {username: f, password: word-8}}}\n";
-        let config = crate::pure::config::load("f".as_ref(), text, &Default::default());
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let mut known = secrets_of(&config.expect("a good file"));
         known.sort();
         let all: Vec<String> = "123456789ab".chars().map(|end| format!("word-{end}")).collect();
@@ -230,7 +230,7 @@ mod tests {
             postgresql: {listen: 'h:3', data_dir: /p, create_replica_methods: [tool], \
             tool: {command: get --token word-123, api_key: word-456, credential_type: default}, \
             authentication: {superuser: {username: d}, replication: {username: e}}}\n";
-        let config = crate::pure::config::load("f".as_ref(), text, &Default::default());
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let environment = [("A_PASS", "word-789"), ("TOKEN_FILE", "/word-000"), ("X", "word-111")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut known = of_programs(&config.expect("a good file"), &environment.into());
@@ -315,7 +315,7 @@ mod tests {
     fn a_password_that_begins_with_another_is_hidden_whole() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: zebra-1, \
             password_previous: zebra-1-and-more}\nrestapi: {listen: 'h:1'}\n";
-        let config = crate::pure::config::load("f".as_ref(), text, &Default::default());
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         learn(&config.expect("a good file"));
         assert_eq!(shown("it is zebra-1-and-more").as_deref(), Some("it is <secret>"));
     }

@@ -7,7 +7,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::node::{NodeContext, reload};
 use super::systemd::{Notifier, watchdog_limit};
-use crate::pure::patroni::probe;
+use surus_pure::patroni::probe;
 
 /// Installed signal handlers. Signals that arrive before they are awaited are kept: an early reload
 /// must neither end the daemon nor be lost.
@@ -146,8 +146,8 @@ mod tests {
     use tokio::sync::Mutex;
 
     use super::*;
-    use crate::host::clock;
-    use crate::host::node::made_up::MadeUp;
+    use crate::clock;
+    use crate::node::made_up::MadeUp;
 
     /// A signal reaches every test of this process that listens.
     static TURN: Mutex<()> = Mutex::const_new(());

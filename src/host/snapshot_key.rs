@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 
 use super::consensus::Consensus;
 use super::peer::OwnKeys;
-use crate::pure::consensus::saved::SnapshotKey;
+use surus_pure::consensus::saved::SnapshotKey;
 
 /// Draws a key for a snapshot. Without an answer there is none.
 #[derive(Message)]

@@ -11,11 +11,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use super::clock;
-use crate::pure::cluster::Millis;
-use crate::pure::config;
-use crate::pure::problem::{Problem, ResultExt, problem};
-use crate::pure::view::WatchdogView;
-use crate::pure::watchdog::{Countdown, Mode};
+use surus_pure::cluster::Millis;
+use surus_pure::config;
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::view::WatchdogView;
+use surus_pure::watchdog::{Countdown, Mode};
 
 /// `_IOWR('W', 6, int)`: set the timeout in seconds; the driver answers what it took.
 const WDIOC_SETTIMEOUT: libc::c_ulong = 0xC004_5706;

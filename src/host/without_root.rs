@@ -21,8 +21,8 @@ use super::config::load_file;
 use super::guard::stray::{end_strays, is_called_guard};
 use super::postgres::account::Account;
 use super::postgres::files::Files;
-use crate::pure::config::Config;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::config::Config;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// What the guard needs of limits, as in docs/surus.service: bytes that it locks in memory, and 20 less its nice value.
 const GUARD_LIMITS: [(Resource, u64); 2] = [(Resource::Memlock, 64 << 20), (Resource::Nice, 40)];
@@ -207,7 +207,7 @@ mod tests {
     use std::process::Child;
 
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     /// Root's files in it kept the service out at its next start.
     /// Spec: SEC-30.

@@ -19,7 +19,7 @@ impl Problem {
     }
 
     /// True when these words are in the sentence. For tests: the program itself is built without.
-    #[cfg(any(test, feature = "sim"))]
+    #[cfg(any(test, feature = "testing"))]
     pub fn says(&self, words: &str) -> bool {
         self.0.contains(words)
     }
@@ -61,12 +61,14 @@ impl From<Problem> for String {
 }
 
 /// A [`Problem`] out of the words of `format!`.
-macro_rules! problem {
+#[doc(hidden)]
+#[macro_export]
+macro_rules! format_problem {
     ($($sentence:tt)*) => {
-        $crate::pure::problem::Problem::new(format!($($sentence)*))
+        $crate::problem::Problem::new(format!($($sentence)*))
     };
 }
-pub(crate) use problem;
+pub use format_problem as problem;
 
 /// Gives any error the place that makes it a sentence.
 pub trait ResultExt<T> {

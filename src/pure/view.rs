@@ -16,7 +16,7 @@ use super::cluster::{Millis, RaftId};
 use super::shared::Shared;
 pub use promises::Promises;
 pub use recorded::Recorded;
-pub(crate) use reports::Reports;
+pub use reports::Reports;
 
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -171,8 +171,8 @@ impl Countdown {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Dynamic;
-    use crate::pure::consensus::lease::Held;
+    use crate::config::Dynamic;
+    use crate::consensus::lease::Held;
 
     fn required(safety_margin_s: Option<i64>) -> config::Watchdog {
         config::Watchdog { mode: "required".into(), safety_margin_s, ..Default::default() }

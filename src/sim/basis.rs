@@ -4,13 +4,13 @@
 //! stand for themselves by the entry up to which they are applied; time counts only where it decides something.
 use jiff::Timestamp;
 
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::{BuildProgress, Facts, RemoteFacts};
-use crate::pure::cluster::state::CopyId;
-use crate::pure::config::Tags;
-use crate::pure::node::situation::{OperatorRequests, Situation};
-use crate::pure::postgres::state::PgState;
-use crate::pure::shared::Shared;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::{BuildProgress, Facts, RemoteFacts};
+use surus_pure::cluster::state::CopyId;
+use surus_pure::config::Tags;
+use surus_pure::node::situation::{OperatorRequests, Situation};
+use surus_pure::postgres::state::PgState;
+use surus_pure::shared::Shared;
 
 /// See [`Sources`](crate::pure::node::situation::Sources), which has most of them under the same names.
 #[derive(Debug, PartialEq)]

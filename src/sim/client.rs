@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 
 use super::consumer::Consumer;
 use super::wal::Wal;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Outcome;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::command::Outcome;
+use surus_pure::problem::Problem;
 
 /// A commit that was acknowledged to a client.
 #[derive(Clone, Debug)]

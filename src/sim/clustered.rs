@@ -4,7 +4,7 @@ use super::fault::draw::{self, DRAWN};
 use super::fault::{Fault, Target};
 use super::plan::{Plan, Wanted, config, standby_section};
 use super::rng::Rng;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// The time of the first fault in ms: the cluster is created and streams.
 const BEGIN: Millis = 12_000;

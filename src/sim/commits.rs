@@ -8,7 +8,7 @@ use super::event::{Event, HostEvent};
 use super::host::Host;
 use super::postgres::{Sender, Server};
 use super::world::{World, newest};
-use crate::pure::postgres::sync_names;
+use surus_pure::postgres::sync_names;
 
 /// The time after which a flush that waits for a stuck disk is tried again, in ms.
 const STUCK_MS: u64 = 50;
@@ -157,10 +157,10 @@ fn flushed_by_standbys(hosts: &[Host], primary: &Host) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::data_directory::{Cluster, Data};
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::postgres::Postgres;
-    use crate::sim::wal::Wal;
+    use crate::data_directory::{Cluster, Data};
+    use crate::made_up::quiet_cluster;
+    use crate::postgres::Postgres;
+    use crate::wal::Wal;
 
     /// The third record is the first that waits.
     #[test]

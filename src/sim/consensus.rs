@@ -11,15 +11,15 @@ use super::event::{DaemonEvent, HostEvent};
 use super::host::Host;
 use super::network::{Network, addr_of, node_of};
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::consensus::Consensus;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::io::{Input, Output};
-use crate::pure::consensus::message::PeerMessage;
-use crate::pure::machine::any::Answer;
-use crate::pure::operation::Report;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::io::{Input, Output};
+use surus_pure::consensus::message::PeerMessage;
+use surus_pure::machine::any::Answer;
+use surus_pure::operation::Report;
+use surus_pure::problem::Problem;
 
 /// Gives the consensus of a node one input, and does what it asks for. True where nothing has changed that is judged
 /// after every event.

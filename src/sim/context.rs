@@ -12,8 +12,8 @@ use super::plan::Plan;
 use super::power_loss::Outages;
 use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
-use crate::pure::cluster::Millis;
-use crate::pure::config::{Dynamic, PostgresSettings};
+use surus_pure::cluster::Millis;
+use surus_pure::config::{Dynamic, PostgresSettings};
 
 /// Lines of the log that are kept for a failure's report.
 const LINES_MAX: usize = 400;

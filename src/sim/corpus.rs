@@ -12,7 +12,7 @@ use super::plan::{Plan, Wanted};
 use super::rng::Rng;
 use super::scenario::Scenario;
 use super::varied::varied;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// The beginning of the names of the files that are the corpus's own.
 const KEPT: &str = "kept-";
@@ -131,7 +131,7 @@ fn mix(plan: &mut Plan, other: &Plan, rng: &mut Rng) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::fault::Fault;
+    use crate::fault::Fault;
 
     fn story(seed: u64, faults: usize) -> Plan {
         Plan { faults: vec![(9_000, Fault::Switchover); faults], ..Plan::quiet(seed, 3) }

@@ -7,9 +7,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::Discriminant;
 
 use super::fault::Fault;
-use crate::pure::chart::{Chart, Edge, Trigger};
-use crate::pure::config::Dynamic;
-use crate::pure::flow::BUILT_IN;
+use surus_pure::chart::{Chart, Edge, Trigger};
+use surus_pure::config::Dynamic;
+use surus_pure::flow::BUILT_IN;
 
 /// A step: flow, from, to.
 pub type StepWalked = (&'static str, String, String);

@@ -2,22 +2,22 @@
 use std::collections::BTreeMap;
 
 use super::basis::Rest;
-use crate::pure::chart::Name;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::readiness::CandidateWait;
-use crate::pure::cluster::slots::Orphans;
-use crate::pure::cluster::slots::restarts::Restarts;
-use crate::pure::consensus::Consensus;
-use crate::pure::flow::node::{Node, State};
-use crate::pure::flow::replica_build::ReplicaBuild;
-use crate::pure::machine::stack::Frame;
-use crate::pure::machine::{Flow, Machine};
-use crate::pure::node::situation::OperatorRequests;
-use crate::pure::operation::{Operation, Report};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
-use crate::pure::shared::Shared;
+use surus_pure::chart::Name;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::readiness::CandidateWait;
+use surus_pure::cluster::slots::Orphans;
+use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::consensus::Consensus;
+use surus_pure::flow::node::{Node, State};
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::machine::stack::Frame;
+use surus_pure::machine::{Flow, Machine};
+use surus_pure::node::situation::OperatorRequests;
+use surus_pure::operation::{Operation, Report};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
+use surus_pure::shared::Shared;
 
 /// An operation that is being done.
 #[derive(Clone, Debug)]

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::slots::Notes;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::group::LogWrite;
-use crate::pure::consensus::log::MemoryLog;
-use crate::pure::machine::any::{AnyJournal, JournalEntry};
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::group::LogWrite;
+use surus_pure::consensus::log::MemoryLog;
+use surus_pure::machine::any::{AnyJournal, JournalEntry};
 
 /// The durable part of the Raft log.
 #[derive(Clone, Debug, Default)]

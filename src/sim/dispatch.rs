@@ -8,8 +8,8 @@ use super::fault::Fault;
 use super::inject::{self, operator, sites};
 use super::world::World;
 use super::{commits, consensus, observer, operations, postmaster, replication, start, upkeep};
-use crate::pure::consensus::io::Input;
-use crate::pure::machine::any::Answer;
+use surus_pure::consensus::io::Input;
+use surus_pure::machine::any::Answer;
 
 /// The time between two checks of all connections, in ms.
 const CONNECTIONS_MS: u64 = 100;
@@ -153,12 +153,12 @@ fn happen_on_host(world: &mut World, node: usize, what: HostEvent) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::ClusterState;
-    use crate::sim::host::Host;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::plan::{Plan, Wanted};
-    use crate::sim::postgres::ByHand;
-    use crate::sim::situation;
+    use crate::host::Host;
+    use crate::made_up::quiet_cluster;
+    use crate::plan::{Plan, Wanted};
+    use crate::postgres::ByHand;
+    use crate::situation;
+    use surus_pure::cluster::state::ClusterState;
 
     /// All that the checks of every event read, as far as an event for a daemon can change it.
     fn judged(world: &World) -> Vec<(Option<ClusterState>, String)> {

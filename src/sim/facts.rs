@@ -5,16 +5,16 @@ use super::host::Host;
 use super::postgres::{Postgres, Sender};
 use super::remote_site::RemoteSite;
 use super::wal::lsn_of;
-use crate::pure::chart::Name;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::{Facts, RemoteFacts};
-use crate::pure::cluster::promotion::{hangs_since, has_declined};
-use crate::pure::cluster::slots::logical::wanted;
-use crate::pure::cluster::sql_facts::{SqlFacts, Walsender};
-use crate::pure::cluster::state::Purpose;
-use crate::pure::node::status;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::postgres::sync_names;
+use surus_pure::chart::Name;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::{Facts, RemoteFacts};
+use surus_pure::cluster::promotion::{hangs_since, has_declined};
+use surus_pure::cluster::slots::logical::wanted;
+use surus_pure::cluster::sql_facts::{SqlFacts, Walsender};
+use surus_pure::cluster::state::Purpose;
+use surus_pure::node::status;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::sync_names;
 
 /// The longest silence of a standby that is still streaming on its primary's books, in ms.
 const SENDER_MS: Millis = 2500;
@@ -183,7 +183,7 @@ pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<Remo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_standby_cluster;
+    use crate::made_up::quiet_standby_cluster;
 
     /// As in production: the log may have a lease for long that its holder could not renew.
     #[test]

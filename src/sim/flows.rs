@@ -13,17 +13,17 @@ use super::host::Host;
 use super::network::Network;
 use super::plan::OPERATION_MS_MAX;
 use super::situation;
-use crate::pure::chart::Name;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::flow::any::{self as flows, Local};
-use crate::pure::flow::node::{Node as NodeFlow, State};
-use crate::pure::flow::restart::Restart;
-use crate::pure::machine::Flow;
-use crate::pure::machine::any::{Answer, Occurrence};
-use crate::pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
-use crate::pure::node::requests;
-use crate::pure::operation::{FlowInput, Operation, Report};
-use crate::pure::problem::Problem;
+use surus_pure::chart::Name;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::flow::any::{self as flows, Local};
+use surus_pure::flow::node::{Node as NodeFlow, State};
+use surus_pure::flow::restart::Restart;
+use surus_pure::machine::Flow;
+use surus_pure::machine::any::{Answer, Occurrence};
+use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
+use surus_pure::node::requests;
+use surus_pure::operation::{FlowInput, Operation, Report};
+use surus_pure::problem::Problem;
 
 /// One in so many of the cancelled operations answers all the same.
 const LATE_ANSWERS: u64 = 3;

@@ -4,8 +4,8 @@ use super::context::Context;
 use super::event::HostEvent;
 use super::rng::Clock;
 use super::watchdog::Watchdog;
-use crate::pure::cluster::Millis;
-use crate::pure::guard::Grant;
+use surus_pure::cluster::Millis;
+use surus_pure::guard::Grant;
 
 /// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and load).
 pub const KILL_MS_MAX: Millis = 500;

@@ -14,13 +14,13 @@ use super::network::{Network, addr_of};
 use super::plan::Plan;
 use super::postgres::Postgres;
 use super::rng::{Clock, Rng};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::poll_sequence::PollSequence;
-use crate::pure::cluster::state::Member;
-use crate::pure::consensus::io::Input;
-use crate::pure::consensus::message::{FoundingStatus, Greeting};
-use crate::pure::flow::node::State;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::poll_sequence::PollSequence;
+use surus_pure::cluster::state::Member;
+use surus_pure::consensus::io::Input;
+use surus_pure::consensus::message::{FoundingStatus, Greeting};
+use surus_pure::flow::node::State;
 
 mod guard;
 

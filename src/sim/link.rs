@@ -2,7 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::rng::Rng;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// The behaviour of every link between two hosts, until all faults have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

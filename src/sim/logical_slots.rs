@@ -15,12 +15,12 @@ use super::facts::{sql, walsenders};
 use super::host::Host;
 use super::slots::LogicalSlot;
 use super::world::World;
-use crate::pure::cluster::slots::logical::{Known, Step, wanted};
-use crate::pure::cluster::slots::replica::Replica;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::Decoding;
-use crate::pure::postgres::slot::slot_name;
+use surus_pure::cluster::slots::logical::{Known, Step, wanted};
+use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::config::Decoding;
+use surus_pure::postgres::slot::slot_name;
 
 /// The time after which a consumer may go away or come back, in ms: it is away for one in three.
 const READS_MS: Millis = 5_000;

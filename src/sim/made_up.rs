@@ -1,7 +1,7 @@
 //! Quiet clusters for unit tests: three nodes that have run for a while, and the one that leads.
 use super::plan::{Plan, standby_section};
 use super::world::World;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// A primary cluster.
 pub fn quiet_cluster() -> (World, usize) {

@@ -6,9 +6,9 @@ use super::context::Context;
 use super::event::DaemonEvent;
 use super::link::{FAIR, LinkProfile};
 use super::rng::Rng;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::io::Input;
-use crate::pure::consensus::message::{Greeting, PeerMessage};
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::io::Input;
+use surus_pure::consensus::message::{Greeting, PeerMessage};
 
 /// The longest wait for a greeting on a new connection, in ms.
 const GREETING_MS: Millis = 2;

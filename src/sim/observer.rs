@@ -6,12 +6,12 @@ use super::event::DaemonEvent;
 use super::host::Host;
 use super::world::World;
 use super::{consensus, facts};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::config::POLL_MS_MAX;
-use crate::pure::consensus::io::Input;
-use crate::pure::machine::any::Occurrence;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::consensus::io::Input;
+use surus_pure::machine::any::Occurrence;
 
 /// The longest delay of a regular poll, in ms: the poll before it took its time.
 const LATE_MS_MAX: Millis = 50;

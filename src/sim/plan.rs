@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use super::fault::Fault;
 use super::link::{FAIR, LinkProfile};
 use super::rng::Rng;
-use crate::pure::cluster::Millis;
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::flow::any::Creation;
-use crate::pure::flow::bootstrap::Limits;
+use surus_pure::cluster::Millis;
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::flow::any::Creation;
+use surus_pure::flow::bootstrap::Limits;
 
 /// The faults of which a drawn plan is made, and the number of nodes.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::data_directory::{Cluster, Data};
 use super::wal::Record;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::DataDirectory;
 
 /// One standby as its primary knows it.
 #[derive(Clone, Debug)]

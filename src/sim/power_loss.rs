@@ -4,7 +4,7 @@
 //! or the rebooted host answers a retransmission with RST.
 use std::collections::BTreeMap;
 
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// PostgreSQL's default `wal_sender_timeout` and `wal_receiver_timeout`, in ms.
 const REPLICATION_TIMEOUT_MS: Millis = 60_000;

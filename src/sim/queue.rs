@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::event::Event;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// Rows, each for one ms from the present on.
 const ROWS: usize = 1024;
@@ -124,7 +124,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::sim::rng::Rng;
+    use crate::rng::Rng;
 
     #[test]
     fn events_of_one_time_keep_their_order() {

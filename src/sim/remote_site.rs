@@ -1,8 +1,8 @@
 //! The other site: the cluster that a simulated standby cluster follows, as one struct.
 use super::data_directory::Cluster;
 use super::wal::Wal;
-use crate::pure::cluster::Millis;
-use crate::pure::operation::Source;
+use surus_pure::cluster::Millis;
+use surus_pure::operation::Source;
 
 /// Stands for a node's number where a server streams from the other site.
 pub const REMOTE: usize = usize::MAX;

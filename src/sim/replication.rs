@@ -5,8 +5,8 @@ use super::host::Host;
 use super::remote_site::REMOTE;
 use super::slots::Slots;
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::operation::Source;
+use surus_pure::cluster::Millis;
+use surus_pure::operation::Source;
 
 /// The longest time that a standby needs to connect to its upstream, in ms.
 const CONNECTS_MS_MAX: Millis = 200;

@@ -2,11 +2,11 @@
 use std::sync::LazyLock;
 
 use super::host::Host;
-use crate::pure::cluster::Millis;
-use crate::pure::config::{Config, load};
-use crate::pure::patroni::health;
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::view::LocalView;
+use surus_pure::cluster::Millis;
+use surus_pure::config::{Config, load};
+use surus_pure::patroni::health;
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::view::LocalView;
 
 /// The file of a node; nothing of it matters here.
 pub static CONFIG: LazyLock<Config> = LazyLock::new(|| {

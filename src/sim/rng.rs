@@ -1,6 +1,6 @@
 //! Randomness and clocks as values: a generator from a seed, and clocks that do not quite agree.
-use crate::pure::cluster::Millis;
-use crate::pure::random;
+use surus_pure::cluster::Millis;
+use surus_pure::random;
 
 /// A stream of randomness; the same seed gives the same stream.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use super::check::Violation;
 use super::coverage::{Met, StepWalked};
 use super::plan::Plan;
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::replay::history::History;
+use surus_pure::cluster::Millis;
+use surus_pure::replay::history::History;
 
 /// The longest time from the end of the faults until all is well, in simulated ms.
 ///

@@ -21,8 +21,8 @@ use super::fault::Fault;
 use super::plan::Plan;
 use super::run::{self, Failure, Summary};
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::{Problem, problem};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

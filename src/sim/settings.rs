@@ -132,7 +132,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::pure::config::Dynamic;
+    use surus_pure::config::Dynamic;
 
     /// Keys of the dynamic configuration that are not changed here, and why.
     const OTHERS: [(&str, &str); 13] = [

@@ -92,8 +92,8 @@ fn fewer_nodes(plan: &mut Plan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::check::Violation;
-    use crate::sim::fault::Target;
+    use crate::check::Violation;
+    use crate::fault::Target;
 
     /// Breaks P1 where the leader is frozen, and another promise where PostgreSQL is killed.
     fn fails(plan: Plan) -> Option<Box<Failure>> {

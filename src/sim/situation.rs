@@ -7,13 +7,13 @@ use super::basis::{Basis, Known};
 use super::context::Context;
 use super::daemon::Daemon;
 use super::host::Host;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::consensus::Consensus;
-use crate::pure::node::situation::{Situation, Sources};
-use crate::pure::operation::Method;
-use crate::pure::view::Heard;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::consensus::Consensus;
+use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::operation::Method;
+use surus_pure::view::Heard;
 
 /// The values that this node's situation is made of now; `None` without a daemon. One that has just come back is given
 /// the situation at once, as in production: what it does not know yet of its lease, its guard knows.
@@ -101,10 +101,10 @@ fn tool_first() -> Vec<Method> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::observer::poll_at_once;
-    use crate::sim::start::start_daemon;
-    use crate::sim::world::World;
+    use crate::made_up::quiet_cluster;
+    use crate::observer::poll_at_once;
+    use crate::start::start_daemon;
+    use crate::world::World;
 
     /// Else no story would show that a healthy primary is left alone until its lease is confirmed again.
     #[test]

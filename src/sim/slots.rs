@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 
 use super::wal::{RECORD_BYTES, lsn_of};
-use crate::pure::cluster::slots::Step;
-use crate::pure::cluster::slots::logical::Known;
-use crate::pure::cluster::sql_facts;
-use crate::pure::config::Decoding;
-use crate::pure::postgres::lsn::Lsn;
+use surus_pure::cluster::slots::Step;
+use surus_pure::cluster::slots::logical::Known;
+use surus_pure::cluster::sql_facts;
+use surus_pure::config::Decoding;
+use surus_pure::postgres::lsn::Lsn;
 
 /// A physical slot.
 #[derive(Clone, Copy, Debug, PartialEq)]

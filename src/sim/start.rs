@@ -4,9 +4,9 @@ use super::event::DaemonEvent;
 use super::network::addr_of;
 use super::observer;
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::Consensus;
-use crate::pure::consensus::io::Options;
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::io::Options;
 
 /// The times after which a daemon finds the guard of an earlier life, in ms.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];

@@ -12,10 +12,10 @@ use super::host::Host;
 use super::logical_slots::keep_logical_slots;
 use super::wal::lsn_of;
 use super::world::World;
-use crate::pure::cluster::Millis;
-use crate::pure::node::slots::Node;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::slot::slot_name;
+use surus_pure::cluster::Millis;
+use surus_pure::node::slots::Node;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::slot::slot_name;
 
 /// The time for which the client of the permanent slots reads, and then is away, in ms.
 const READS_MS: Millis = 15_000;
@@ -88,10 +88,10 @@ fn note_clients(host: &mut Host, client: &mut Client, ctx: &Context) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Decoding;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::observer::poll_at_once;
-    use crate::sim::slots::LogicalSlot;
+    use crate::made_up::quiet_cluster;
+    use crate::observer::poll_at_once;
+    use crate::slots::LogicalSlot;
+    use surus_pure::config::Decoding;
 
     /// `slots` had one of them once; the other one is a tool's.
     #[test]

@@ -5,7 +5,7 @@
 //! its numbers in another order, that moment is over; some of the story's neighbours still have it.
 use super::plan::Plan;
 use super::rng::Rng;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// By how much the faults of one variation move at most, in ms.
 const MOVED_MS: [Millis; 4] = [0, 20, 200, 1500];

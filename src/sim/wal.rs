@@ -2,8 +2,8 @@
 //!
 //! Every record carries a fingerprint of everything before it, so that "is a prefix of" is one
 //! comparison, and a commit that was lost or brought back from the dead is seen.
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::lsn::Lsn;
 
 /// Bytes that one record takes in the WAL.
 pub const RECORD_BYTES: u64 = 96;
@@ -46,7 +46,7 @@ impl Wal {
     /// Appends a record.
     pub fn push(&mut self, timeline: u32, id: u64) {
         let mut rng = self.0.last().map_or(7, |record| record.chain) ^ id.rotate_left(17);
-        self.0.push(Record { timeline, id, chain: crate::pure::random::next(&mut rng) });
+        self.0.push(Record { timeline, id, chain: surus_pure::random::next(&mut rng) });
     }
 
     /// True when this transaction is the record with this index.

@@ -4,7 +4,7 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use super::coverage::StepWalked;
-use crate::pure::flow::BUILT_IN;
+use surus_pure::flow::BUILT_IN;
 
 /// Adds these steps to those of the file, which need not exist; all of them, which stand in the file now.
 ///

@@ -2,9 +2,9 @@
 //! while everything on the machine stands still. It is told what the daemon tells one, by the same values.
 use super::context::Context;
 use super::event::Event;
-use crate::pure::cluster::Millis;
-use crate::pure::config;
-use crate::pure::watchdog::Countdown;
+use surus_pure::cluster::Millis;
+use surus_pure::config;
+use surus_pure::watchdog::Countdown;
 
 /// An open device.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,7 +72,7 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::plan::Plan;
+    use crate::plan::Plan;
 
     /// The time at which a device resets its machine, under a ttl of ten seconds, when renewals are answered at these
     /// times, each so long after it was sent.

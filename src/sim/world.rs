@@ -13,9 +13,9 @@ use super::host::Host;
 use super::network::Network;
 use super::plan::Plan;
 use super::remote_site::RemoteSite;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::Consensus;
-use crate::pure::replay::history::Transition;
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::Consensus;
+use surus_pure::replay::history::Transition;
 
 /// The time between two transactions of the other site's clients, in ms.
 pub const REMOTE_WRITE_MS: Millis = 150;

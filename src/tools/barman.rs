@@ -5,10 +5,10 @@ use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
-use crate::host::rest_client::plain_agent;
-use crate::pure::problem::{Problem, ResultExt, problem};
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
+use surus_host::rest_client::plain_agent;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 const NO_COMMAND: i32 = 255;
 const API_NOT_OK: i32 = 254;
@@ -203,7 +203,7 @@ impl Api {
     /// A line to the log file, with its time; to standard error without one, or when the disk is
     /// full.
     fn say(&self, sentence: &str) {
-        let line = format!("{} {sentence}\n", crate::host::clock::wall());
+        let line = format!("{} {sentence}\n", surus_host::clock::wall());
         let written = self.log.as_ref().map(|mut file| file.write_all(line.as_bytes()));
         if !matches!(written, Some(Ok(()))) {
             eprintln!("{sentence}");

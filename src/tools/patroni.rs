@@ -9,8 +9,8 @@ use clap::Parser;
 
 use crate::ctl::generate::generate;
 use crate::ctl::validate;
-use crate::pure::patroni::PATRONI_VERSION;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::patroni::PATRONI_VERSION;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Runs the daemon, or looks at a configuration.
 #[derive(Parser)]
@@ -107,7 +107,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::pure::config::{Fault, read_parts};
+    use surus_pure::config::{Fault, read_parts};
 
     /// Spec: CL-7.
     #[test]

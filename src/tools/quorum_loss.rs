@@ -14,13 +14,13 @@ use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, op
 use serde_json::{Value, json};
 
 use crate::ctl::{self, client, prompt};
-use crate::host::clock;
-use crate::host::journal::Journal;
-use crate::host::restored::{founding_record_of, restored};
-use crate::host::store::{Identity, LogStore, LogWrite, SledLog};
-use crate::pure::cluster::RaftId;
-use crate::pure::consensus::quorum_loss::{Recovery, recover};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_host::clock;
+use surus_host::journal::Journal;
+use surus_host::restored::{founding_record_of, restored};
+use surus_host::store::{Identity, LogStore, LogWrite, SledLog};
+use surus_pure::cluster::RaftId;
+use surus_pure::consensus::quorum_loss::{Recovery, recover};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name of the journal that holds the audit entry.
 pub const MACHINE: &str = "recover";

@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use crate::ctl::client::{self, Client, parse};
 use crate::ctl::{self, output, prompt};
-use crate::host::removal;
-use crate::pure::config::Config;
-use crate::pure::problem::{Problem, problem};
+use surus_host::removal;
+use surus_pure::config::Config;
+use surus_pure::problem::{Problem, problem};
 
 /// Arguments of `surus rejoin`.
 #[derive(Args, Debug)]

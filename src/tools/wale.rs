@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::pure::postgres::wal_e::{self, Backup, Fault, Limits};
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::postgres::wal_e::{self, Backup, Fault, Limits};
+use surus_pure::problem::{Problem, ResultExt};
 
 const TRY_AGAIN: i32 = 1;
 const GIVE_UP: i32 = 2;

@@ -7,17 +7,17 @@ use rustix::fs::{Access, access};
 use rustls::pki_types::UnixTime;
 
 use super::{parts, settings};
-use crate::host::directories::refuse_overlap;
-use crate::host::listen;
-use crate::host::peer::{Flaw, Pki};
-use crate::host::postgres::files::is_not_data;
-use crate::host::programs::{
+use crate::directories::refuse_overlap;
+use crate::listen;
+use crate::peer::{Flaw, Pki};
+use crate::postgres::files::is_not_data;
+use crate::programs::{
     data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
     version_of,
 };
-use crate::pure::config::faults::Place;
-use crate::pure::config::{Config, Fault, HostPort, Postgresql, find_place};
-use crate::pure::problem::Problem;
+use surus_pure::config::faults::Place;
+use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
+use surus_pure::problem::Problem;
 
 /// Collects faults, each with the place of its key in the files that `config` came from.
 struct Host {
@@ -79,7 +79,7 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
 ///
 /// # Errors
 /// The check could not be run.
-pub(crate) fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
+pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
     let mut host = Host::new(config);
     for (key, reason) in settings::refused(config)? {
         host.fault(&key, reason);

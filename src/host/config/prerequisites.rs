@@ -1,12 +1,12 @@
 //! Checks host prerequisites that do not prevent a start but are needed during a failover.
-use crate::host::programs::{is_executable, select_bin_dir};
-use crate::host::watchdog;
-use crate::pure::config::{Config, Postgresql};
-use crate::pure::doctor::Finding;
-use crate::pure::doctor::prerequisites::{RECOVERY_PROGRAMS, missing_programs, nowayout};
+use crate::programs::{is_executable, select_bin_dir};
+use crate::watchdog;
+use surus_pure::config::{Config, Postgresql};
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::prerequisites::{RECOVERY_PROGRAMS, missing_programs, nowayout};
 
 /// Returns a finding for each unmet prerequisite. A witness has no prerequisites. Blocks.
-pub(crate) fn check_prerequisites(config: &Config) -> Vec<Finding> {
+pub fn check_prerequisites(config: &Config) -> Vec<Finding> {
     let Some(postgresql) = &config.postgresql else { return Vec::new() };
     let mut findings = Vec::from_iter(check_programs(postgresql));
     if config.watchdog.device.exists() {

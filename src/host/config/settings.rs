@@ -2,17 +2,17 @@
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 
-use crate::host::member::server_of;
-use crate::host::postgres::Server;
-use crate::host::postgres::account::Account;
-use crate::host::postgres::check_settings::{Scope, Subject, Verdict};
-use crate::host::postgres::files::Files;
-use crate::host::rng::random_id;
-use crate::pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
-use crate::pure::postgres::entries::{Entry, Kind, ROLES, as_configured, of_rules, of_settings};
-use crate::pure::postgres::recovery::target_parameters;
-use crate::pure::postgres::version::Version;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::member::server_of;
+use crate::postgres::Server;
+use crate::postgres::account::Account;
+use crate::postgres::check_settings::{Scope, Subject, Verdict};
+use crate::postgres::files::Files;
+use crate::rng::random_id;
+use surus_pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
+use surus_pure::postgres::entries::{Entry, Kind, ROLES, as_configured, of_rules, of_settings};
+use surus_pure::postgres::recovery::target_parameters;
+use surus_pure::postgres::version::Version;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Returns the key and the reason of each setting or rule that PostgreSQL refuses.
 ///

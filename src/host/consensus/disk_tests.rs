@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use super::peer_tests::{core_of, node, node_on};
 use super::*;
-use crate::host::peer::{OwnKeys, PeerEvent};
-use crate::host::rekey::Rekey;
-use crate::host::store::{LogStore, PrivateKey};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::consensus::saved::Voucher;
+use crate::peer::{OwnKeys, PeerEvent};
+use crate::rekey::Rekey;
+use crate::store::{LogStore, PrivateKey};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::state::{ClusterState, Member};
+use surus_pure::consensus::saved::Voucher;
 
 /// A disk that takes its time, and whether it has written.
 struct Slow(Arc<AtomicBool>);
@@ -83,7 +83,7 @@ async fn daemon() {
 #[test]
 fn a_node_whose_promise_cannot_be_written_ends() {
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-    daemon.args(["host::consensus::disk_tests::daemon", "--exact"]).env(ROLE, "1");
+    daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, "1");
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     assert_eq!(daemon.status().expect("it runs").code(), Some(3));
 }

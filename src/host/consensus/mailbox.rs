@@ -7,13 +7,13 @@ use actix::prelude::*;
 use tokio::sync::oneshot;
 
 use super::{Consensus, KEYS_WRITTEN};
-use crate::host::clock;
-use crate::host::fence::fence;
-use crate::host::peer::{Access, PeerEvent, Pki};
-use crate::host::ticker::Ticker;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::consensus::io::Input;
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::fence::fence;
+use crate::peer::{Access, PeerEvent, Pki};
+use crate::ticker::Ticker;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::consensus::io::Input;
+use surus_pure::problem::Problem;
 
 /// A tick of the timer; answered with the time until the next one.
 #[derive(Message)]
@@ -53,7 +53,7 @@ pub struct WatchdogOpened;
 /// After a reload of the file: this node's description, and the rule for peers if it changed.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct SetMember(pub crate::pure::cluster::state::Member, pub Option<Access>);
+pub struct SetMember(pub surus_pure::cluster::state::Member, pub Option<Access>);
 
 /// After a reload of the file: the certificates between nodes.
 #[derive(Message)]

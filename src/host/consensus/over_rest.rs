@@ -11,15 +11,15 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::Consensus;
-use crate::host::rest_client::{Client, base, parse};
-use crate::host::rng::random_id;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::Config;
-use crate::pure::consensus::io::{Input, Output};
-use crate::pure::consensus::lease::Renewal;
-use crate::pure::consensus::message::PeerMessage;
-use crate::pure::patroni::failsafe::{self, PromiseRequest};
-use crate::pure::problem::Problem;
+use crate::rest_client::{Client, base, parse};
+use crate::rng::random_id;
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::config::Config;
+use surus_pure::consensus::io::{Input, Output};
+use surus_pure::consensus::lease::Renewal;
+use surus_pure::consensus::message::PeerMessage;
+use surus_pure::patroni::failsafe::{self, PromiseRequest};
+use surus_pure::problem::Problem;
 
 /// Limit for an answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);

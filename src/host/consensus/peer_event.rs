@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::Consensus;
-use crate::host::frame::{Frame, check_peer_message, check_raft_message};
-use crate::host::panics::catch;
-use crate::host::peer::{Hello, PeerEvent};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::consensus::io::Input;
-use crate::pure::consensus::message::{Greeting, PeerMessage};
-use crate::pure::problem::Problem;
+use crate::frame::{Frame, check_peer_message, check_raft_message};
+use crate::panics::catch;
+use crate::peer::{Hello, PeerEvent};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::consensus::io::Input;
+use surus_pure::consensus::message::{Greeting, PeerMessage};
+use surus_pure::problem::Problem;
 
 impl Consensus {
     pub(super) fn peer_event(&mut self, event: PeerEvent) {
@@ -125,7 +125,7 @@ fn greeting(hello: &Hello, connected: &BTreeMap<String, u64>) -> Option<Greeting
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::Member;
+    use surus_pure::cluster::state::Member;
 
     /// A node's own file may name it by another address than the others' files, and any peer may
     /// greet with a member's address.

@@ -5,19 +5,19 @@ use std::process::{Command, Stdio};
 use raft::eraftpb::{HardState, Snapshot};
 
 use super::*;
-use crate::host::fence::HALTED;
-use crate::host::frame::check_raft_message;
-use crate::host::node::made_up::MadeUp;
-use crate::host::node::watchdog::open_watchdog;
-use crate::host::panics::tests::with_hook;
-use crate::host::peer::{Access, PeerEvent, Pki};
-use crate::host::store::LogStore;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Lease, Member, Purpose};
-use crate::pure::consensus::io::Options;
-use crate::pure::consensus::log::MemoryLog;
-use crate::pure::consensus::message::PeerMessage;
+use crate::fence::HALTED;
+use crate::frame::check_raft_message;
+use crate::node::made_up::MadeUp;
+use crate::node::watchdog::open_watchdog;
+use crate::panics::tests::with_hook;
+use crate::peer::{Access, PeerEvent, Pki};
+use crate::store::LogStore;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
+use surus_pure::consensus::io::Options;
+use surus_pure::consensus::log::MemoryLog;
+use surus_pure::consensus::message::PeerMessage;
 
 /// A disk that keeps nothing.
 struct Nowhere;
@@ -283,7 +283,7 @@ async fn daemon() {
 /// The exit code of that daemon.
 fn ended(role: &str) -> Option<i32> {
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-    daemon.args(["host::consensus::peer_tests::daemon", "--exact"]).env(ROLE, role);
+    daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, role);
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     daemon.status().expect("it runs").code()
 }
@@ -311,7 +311,7 @@ fn a_node_whose_log_cannot_be_written_ends() {
 fn panic_in_message_parser_drops_only_that_message() {
     let (status, log) = with_hook(|| {
         actix::System::new().block_on(async {
-            let frame = crate::host::frame::Frame::Peer(b"panic-in-message".to_vec());
+            let frame = crate::frame::Frame::Peer(b"panic-in-message".to_vec());
             node().await.frame((2, None), false, frame);
         });
     });

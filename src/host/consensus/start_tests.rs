@@ -6,11 +6,11 @@ use std::thread::{self, ThreadId};
 use raft::eraftpb::{Entry, HardState};
 
 use super::*;
-use crate::host::consensus_thread::{self, Parts};
-use crate::host::store::SledLog;
-use crate::pure::cluster::state::Member;
-use crate::pure::config::load;
-use crate::pure::consensus::message::Genesis;
+use crate::consensus_thread::{self, Parts};
+use crate::store::SledLog;
+use surus_pure::cluster::state::Member;
+use surus_pure::config::load;
+use surus_pure::consensus::message::Genesis;
 
 /// The first of two members, whose log lies in this directory, with more keys in its section `raft`.
 fn parts(place: &Path, more: &str) -> Parts {

@@ -1,11 +1,11 @@
 use std::path::Path;
 
 use super::*;
-use crate::host::consensus::KEYS_WRITTEN;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::config::{Bootstrap, load};
-use crate::pure::consensus::message::FoundingStatus;
-use crate::pure::consensus::saved::Voucher;
+use crate::consensus::KEYS_WRITTEN;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::config::{Bootstrap, load};
+use surus_pure::consensus::message::FoundingStatus;
+use surus_pure::consensus::saved::Voucher;
 
 /// Those of a node whose log lies in this directory.
 fn parts(place: &Path) -> Parts {

@@ -6,17 +6,17 @@ use protobuf::Message as _;
 use raft::eraftpb::{Entry, HardState, Message, MessageType, Snapshot};
 
 use super::OWN;
-use crate::host::frame::check_raft_message;
-use crate::host::restored::{founding_record_of, restored};
-use crate::host::store::Loaded;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::Member;
-use crate::pure::consensus::Consensus;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::io::{Input, Options, Output};
-use crate::pure::consensus::log::MemoryLog;
-use crate::pure::consensus::message::{FoundingStatus, Genesis, Greeting, PeerMessage};
-use crate::pure::consensus::quorum_loss::recover;
+use crate::frame::check_raft_message;
+use crate::restored::{founding_record_of, restored};
+use crate::store::Loaded;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::Member;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::io::{Input, Options, Output};
+use surus_pure::consensus::log::MemoryLog;
+use surus_pure::consensus::message::{FoundingStatus, Genesis, Greeting, PeerMessage};
+use surus_pure::consensus::quorum_loss::recover;
 
 /// Choices from bytes; zero when they are used up.
 struct Choices<'a>(&'a [u8]);

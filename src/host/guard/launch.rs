@@ -18,10 +18,10 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use super::exit_signal::ExitSignal;
 use super::memory::{LINK_PREFIX, Memory, Page};
 use super::{GUARD_FD, Guard, PIPE_FD, invalid};
-use crate::host::environment::is_withheld;
-use crate::host::postgres::processes::{identity, start_ticks};
-use crate::host::private;
-use crate::host::rng::random_id;
+use crate::environment::is_withheld;
+use crate::postgres::processes::{identity, start_ticks};
+use crate::private;
+use crate::rng::random_id;
 
 /// Limit from the start of a guard to its first poll.
 const START_MAX: Duration = Duration::from_secs(5);
@@ -231,11 +231,11 @@ pub fn resolve(data_dir: &Path) -> io::Result<PathBuf> {
 #[cfg(test)]
 impl Guard {
     /// A guard that is armed like this and stops nothing: no process reads its page. It cannot be noted.
-    pub fn unread(epoch: u64, deadline: crate::pure::cluster::Millis) -> Guard {
+    pub fn unread(epoch: u64, deadline: surus_pure::cluster::Millis) -> Guard {
         let page = Memory::create(b"/nowhere").expect("a page").0;
         page.epoch.store(epoch, SeqCst);
-        page.set_grant(crate::pure::guard::Grant::new(epoch, deadline));
-        page.heartbeat.store(crate::host::clock::now(), SeqCst);
+        page.set_grant(surus_pure::guard::Grant::new(epoch, deadline));
+        page.heartbeat.store(crate::clock::now(), SeqCst);
         let held = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
         Guard {
             page: Arc::new(page),
@@ -259,7 +259,7 @@ impl Guard {
         std::thread::spawn(move || {
             for _ in 0..6_000 {
                 std::thread::sleep(Duration::from_millis(10));
-                page.heartbeat.store(crate::host::clock::now(), SeqCst);
+                page.heartbeat.store(crate::clock::now(), SeqCst);
                 if begun.elapsed() >= pause {
                     page.hear(page.bell());
                 }

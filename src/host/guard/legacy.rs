@@ -18,7 +18,7 @@ use super::GUARD_FD;
 use super::launch::is_gone;
 use super::memory::{LINK_PREFIX, SIZE};
 use super::watched::Watched;
-use crate::pure::guard::Grant;
+use surus_pure::guard::Grant;
 
 /// Path of the PID file below `raft.data_dir`.
 const PID_FILE: &str = "postgresql/guard.pid";

@@ -14,8 +14,8 @@ use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, fstat, ftruncate, memfd
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use rustix::thread::futex;
 
-use crate::pure::cluster::Millis;
-use crate::pure::guard::Grant;
+use surus_pure::cluster::Millis;
+use surus_pure::guard::Grant;
 
 /// First word of the page.
 const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");

@@ -34,11 +34,11 @@ use self::memory::Memory;
 use self::watched::Watched;
 use super::clock;
 use super::postgres::processes::start_ticks;
-use crate::pure::cluster::Millis;
-use crate::pure::doctor::GuardFacts;
-use crate::pure::guard::Grant;
-use crate::pure::problem::{Problem, problem};
-use crate::pure::view::GuardView;
+use surus_pure::cluster::Millis;
+use surus_pure::doctor::GuardFacts;
+use surus_pure::guard::Grant;
+use surus_pure::problem::{Problem, problem};
+use surus_pure::view::GuardView;
 
 /// The shared page's file descriptor in the guard.
 const GUARD_FD: i32 = 3;

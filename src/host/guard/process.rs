@@ -19,9 +19,9 @@ use super::resume_timer::ResumeTimer;
 use super::scan::Scan;
 use super::watched::Watched;
 use super::{GUARD_FD, PIPE_FD};
-use crate::host::clock;
-use crate::pure::cluster::Millis;
-use crate::pure::guard::Grant;
+use crate::clock;
+use surus_pure::cluster::Millis;
+use surus_pure::guard::Grant;
 
 /// Time for an immediate shutdown of PostgreSQL before it is killed, in ms.
 const QUIT_MS: Millis = 300;

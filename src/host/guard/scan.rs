@@ -19,8 +19,8 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 
 use super::memory::PATH_BYTES_MAX;
-use crate::host::postgres::inhabitants::DirId;
-use crate::pure::config::is_server_name;
+use crate::postgres::inhabitants::DirId;
+use surus_pure::config::is_server_name;
 
 /// The kernel appends this to the path of a directory that was removed.
 const DELETED: &[u8] = b" (deleted)";
@@ -259,9 +259,9 @@ mod tests {
     use std::fs;
     use std::os::unix::ffi::OsStrExt;
 
-    use crate::host::postgres::Server;
-    use crate::host::postgres::made_up::Process;
-    use crate::host::postgres::processes::start_ticks;
+    use crate::postgres::Server;
+    use crate::postgres::made_up::Process;
+    use crate::postgres::processes::start_ticks;
 
     /// Another cluster's server goes on.
     #[test]

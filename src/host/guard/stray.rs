@@ -14,7 +14,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use super::launch::{exe_of, is_ours, page_of};
 use super::legacy::LegacyGuard;
 use super::watched::Watched;
-use crate::host::postgres::inhabitants::Place;
+use crate::postgres::inhabitants::Place;
 
 /// Ends stray guards of this data directory; returns their number. `known` is the pid of our own
 /// guard, `binary` the program file of guards (default: the running binary).
@@ -58,7 +58,7 @@ fn end(pid: i32, data_dir: &Path, exe: &str) -> bool {
 }
 
 /// True when the process is called `guard`: a cheap first filter, no proof.
-pub(in crate::host) fn is_called_guard(pid: i32) -> bool {
+pub(crate) fn is_called_guard(pid: i32) -> bool {
     let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     words.split(|byte| *byte == 0).nth(1) == Some(b"guard")
 }

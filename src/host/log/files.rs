@@ -7,8 +7,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::pure::config::Log;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::config::Log;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// `surus.log` or another such file, with the permission bits of `log.mode` whatever the umask says.
 pub struct Files {

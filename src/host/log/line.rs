@@ -11,7 +11,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::pure::config::{Log, LogField, LogFormat};
+use surus_pure::config::{Log, LogField, LogFormat};
 
 /// Target of an error after which the daemon ends: Python has a level for it, `tracing` has none.
 pub const CRITICAL: &str = "surus::critical";
@@ -106,7 +106,7 @@ mod tests {
     fn a_line_of_json_has_the_keys_that_are_configured() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}, message], static_fields: {app: db}}\n";
-        let config = crate::pure::config::load("f".as_ref(), text, &Default::default());
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let log = config.expect("a good file").log;
         let shown = |log: &Log| Line::of(log).render(|field| format!("{field:?}"));
         assert_eq!(shown(&log), r#"{"level":"Level","message":"Message","app":"db"}"#);
@@ -127,7 +127,7 @@ mod tests {
     fn levels_have_pythons_names() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             log: {type: json, format: [{levelname: level}]}\n";
-        let config = crate::pure::config::load("f".as_ref(), text, &Default::default());
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let form = Line::of(&config.expect("a good file").log);
         let file = tempfile::NamedTempFile::new().expect("a file");
         let to = file.reopen().expect("opened");

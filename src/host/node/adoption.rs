@@ -2,13 +2,13 @@
 //! stood only there are named.
 use serde_json::{Map, Value};
 
-use crate::host::node::NodeContext;
-use crate::host::node::patroni_cache::CACHE;
-use crate::host::postgres::Server;
-use crate::host::postgres::processes::blocking;
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::node::patroni_cache::CACHE;
+use crate::postgres::Server;
+use crate::postgres::processes::blocking;
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
 
 const NAMES: &str = "synchronous_standby_names";
 /// Limit for the differing keys that a warning names.
@@ -120,7 +120,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::made_up::MadeUp;
 
     /// Spec: A-1.
     #[test]

@@ -1,9 +1,9 @@
 //! Keeps a dying leader from having sent consumers of logical decoding what the next one lacks: sets
 //! `synchronized_standby_slots`, which exists from PostgreSQL 17 on.
-use crate::host::node::NodeContext;
-use crate::host::node::config_files::{self, AWAITED_SLOTS};
-use crate::pure::cluster::slots::awaited::awaited_slots;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::node::config_files::{self, AWAITED_SLOTS};
+use surus_pure::cluster::slots::awaited::awaited_slots;
+use surus_pure::problem::Problem;
 
 /// Has the leader's consumers wait for the standbys that may follow it now, with the housekeeping.
 pub async fn keep_awaited_slots(context: &NodeContext) {
@@ -48,10 +48,10 @@ async fn put(context: &NodeContext) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+    use surus_pure::flow::node::State;
 
     /// Without it a consumer would wait for ever for a standby that is away.
     #[actix::test]

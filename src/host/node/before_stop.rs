@@ -1,11 +1,11 @@
 //! `before_stop`: the operator's script ahead of an ordered stop.
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::flow::node::State;
-use crate::pure::operation::StopMode;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::flow::node::State;
+use surus_pure::operation::StopMode;
+use surus_pure::problem::Problem;
 
 /// Limit for `before_stop`; then it is ended, and PostgreSQL is stopped.
 const BEFORE_STOP_MAX: Duration = Duration::from_secs(10);

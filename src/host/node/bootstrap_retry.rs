@@ -8,12 +8,12 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::clock;
-use crate::host::deadline::lock;
-use crate::host::node::NodeContext;
-use crate::host::operations::{bootstrap, guard, recovery_target, start_stop};
-use crate::pure::operation::{Report, StartAs};
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::deadline::lock;
+use crate::node::NodeContext;
+use crate::operations::{bootstrap, guard, recovery_target, start_stop};
+use surus_pure::operation::{Report, StartAs};
+use surus_pure::problem::Problem;
 
 const STEP: Duration = Duration::from_millis(50);
 /// Time within which the guard stops a server and counts the stop.
@@ -112,8 +112,8 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::host::guard::Guard;
-    use crate::host::node::made_up::MadeUp;
+    use crate::guard::Guard;
+    use crate::node::made_up::MadeUp;
 
     /// A daemon that came back in the middle of the creation may have none. Promise P1.
     #[actix::test]

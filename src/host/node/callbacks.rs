@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::callback::{Action, Call};
-use crate::pure::cluster::facts::Phase;
-use crate::pure::config::Dynamic;
-use crate::pure::flow::node::State;
-use crate::pure::postgres::state::Role;
+use crate::node::NodeContext;
+use crate::postgres::callback::{Action, Call};
+use surus_pure::cluster::facts::Phase;
+use surus_pure::config::Dynamic;
+use surus_pure::flow::node::State;
+use surus_pure::postgres::state::Role;
 
 /// Longest wait for callbacks at the end of the daemon.
 const FINISH_MAX: Duration = Duration::from_secs(10);

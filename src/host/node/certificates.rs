@@ -2,9 +2,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::pure::patroni::metrics::certificates;
+use crate::clock;
+use crate::node::NodeContext;
+use surus_pure::patroni::metrics::certificates;
 
 const DAY_S: i64 = 24 * 3600;
 /// Days before its end at which a certificate is warned of; 0: it has ended.

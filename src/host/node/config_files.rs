@@ -6,28 +6,28 @@ mod proposed;
 mod recovery;
 mod refused;
 
-use crate::host::node::{NodeContext, logical_slots};
-use crate::host::postgres::Server;
-use crate::host::postgres::check_settings::{Scope, Subject};
-use crate::host::postgres::conf_files::{ConfFiles, Signal};
-use crate::host::postgres::processes::blocking;
-use crate::pure::cluster::sync::names_before_promotion;
-use crate::pure::config::{
-    Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
-};
-use crate::pure::flow::node::State;
-use crate::pure::operation::Source;
-use crate::pure::postgres::conninfo::PrimaryConninfo;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::entries::{Kind, of_server};
-use crate::pure::postgres::recovery::{Upstream, setting_in, standby_parameters};
-use crate::pure::postgres::settings;
-use crate::pure::postgres::settings::{Parameters, command_line, conf_text, with_default};
-use crate::pure::postgres::state::Role;
-use crate::pure::postgres::version::Version;
-use crate::pure::problem::Problem;
+use crate::node::{NodeContext, logical_slots};
+use crate::postgres::Server;
+use crate::postgres::check_settings::{Scope, Subject};
+use crate::postgres::conf_files::{ConfFiles, Signal};
+use crate::postgres::processes::blocking;
 use left_archive::RESTORE_COMMAND;
 use refused::{hba_text, ident_text, omit_refused, raise_to_data};
+use surus_pure::cluster::sync::names_before_promotion;
+use surus_pure::config::{
+    Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
+};
+use surus_pure::flow::node::State;
+use surus_pure::operation::Source;
+use surus_pure::postgres::conninfo::PrimaryConninfo;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::entries::{Kind, of_server};
+use surus_pure::postgres::recovery::{Upstream, setting_in, standby_parameters};
+use surus_pure::postgres::settings;
+use surus_pure::postgres::settings::{Parameters, command_line, conf_text, with_default};
+use surus_pure::postgres::state::Role;
+use surus_pure::postgres::version::Version;
+use surus_pure::problem::Problem;
 
 pub use apply::{apply_as_primary, apply_configuration};
 pub use left_archive::{left_archive_is_over, needs_left_archive};

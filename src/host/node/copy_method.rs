@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::host::node::{NodeContext, copy_progress};
-use crate::host::postgres::copy_report::{CopyProgress, Meter, News};
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::replica::{Call, Remote};
-use crate::host::postgres::{Server, disk, method};
-use crate::pure::config::ReplicaMethod;
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, copy_progress};
+use crate::postgres::copy_report::{CopyProgress, Meter, News};
+use crate::postgres::processes::blocking;
+use crate::postgres::replica::{Call, Remote};
+use crate::postgres::{Server, disk, method};
+use surus_pure::config::ReplicaMethod;
+use surus_pure::problem::{Problem, problem};
 
 /// Time without a further byte after which pg_basebackup counts as hung; it reports every second.
 const STALL: Duration = Duration::from_secs(600);

@@ -1,11 +1,11 @@
 //! Progress of the copy that is being made here, as REST shows it.
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::host::node::local_state::CopyOutput;
-use crate::host::postgres::copy_report::News;
-use crate::pure::cluster::facts::BuildProgress;
-use crate::pure::flow::replica_build::{ReplicaBuild, State};
-use crate::pure::machine::Flow;
+use crate::clock;
+use crate::node::NodeContext;
+use crate::node::local_state::CopyOutput;
+use crate::postgres::copy_report::News;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::flow::replica_build::{ReplicaBuild, State};
+use surus_pure::machine::Flow;
 
 /// Number of lines of a method's output that are shown.
 const LINES_SHOWN: usize = 5;
@@ -73,12 +73,12 @@ fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::copy_report::CopyProgress;
-    use crate::pure::flow::node::Node;
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::operation::{ReinitOptions, WipePermission};
-    use crate::pure::view::MachineView;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::copy_report::CopyProgress;
+    use surus_pure::flow::node::Node;
+    use surus_pure::machine::{Machine, Record};
+    use surus_pure::operation::{ReinitOptions, WipePermission};
+    use surus_pure::view::MachineView;
 
     #[test]
     fn the_time_that_is_left_is_told_while_bytes_come() {

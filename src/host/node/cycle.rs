@@ -10,22 +10,22 @@ use actix::Recipient;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::host::clock;
-use crate::host::node::config_files;
-use crate::host::node::flow_actor::SituationChanged;
-use crate::host::node::{
+use crate::clock;
+use crate::node::config_files;
+use crate::node::flow_actor::SituationChanged;
+use crate::node::{
     NodeContext, awaited_slots, callbacks, certificates, histories, logical_slots, monitor,
     patroni_cache, replay, slots, unarchived, upstream_login, watchdog,
 };
-use crate::host::operations::guard;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::schedule::is_stale;
-use crate::pure::node::situation::{Situation, Sources};
-use crate::pure::operation::Method;
-use crate::pure::patroni::pause::second_primaries;
-use crate::pure::patroni::restart::{self, STARTED};
-use crate::pure::view::View;
+use crate::operations::guard;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::schedule::is_stale;
+use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::operation::Method;
+use surus_pure::patroni::pause::second_primaries;
+use surus_pure::patroni::restart::{self, STARTED};
+use surus_pure::view::View;
 
 /// Pause before a scheduled restart that is due looks again for the facts about the server.
 const FACTS_AGAIN_MS: u64 = 200;
@@ -285,7 +285,7 @@ fn own_facts(context: &NodeContext, view: &View) -> Facts {
 fn methods(context: &NodeContext) -> Vec<Method> {
     let (config, dynamic) = (context.config(), context.dynamic());
     let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
-    let plain = |m: crate::pure::config::ReplicaMethod| Method {
+    let plain = |m: surus_pure::config::ReplicaMethod| Method {
         name: m.name,
         keep_data: m.keep_data,
         no_leader: m.no_leader,

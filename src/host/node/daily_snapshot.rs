@@ -13,12 +13,12 @@ use jiff::civil::Date;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::host::node::{NodeContext, key_age};
-use crate::host::postgres::processes::blocking;
-use crate::host::snapshot_key::DrawSnapshotKey;
-use crate::host::{clock, private};
-use crate::pure::consensus::saved::{Saved, SnapshotKey};
-use crate::pure::problem::{Problem, ResultExt};
+use crate::node::{NodeContext, key_age};
+use crate::postgres::processes::blocking;
+use crate::snapshot_key::DrawSnapshotKey;
+use crate::{clock, private};
+use surus_pure::consensus::saved::{Saved, SnapshotKey};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Their directory in `raft.data_dir`.
 const PLACE: &str = "backup";
@@ -136,7 +136,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::made_up::MadeUp;
 
     /// Spec: CON-14.
     #[actix::test]

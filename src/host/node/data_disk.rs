@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::process::{Child, Command};
 
-use crate::host::node::NodeContext;
-use crate::host::node::hangs::{Part, watch};
-use crate::host::postgres::Server;
-use crate::host::postgres::ownership::DISK_PROBE;
-use crate::host::postgres::processes::blocking;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::node::NodeContext;
+use crate::node::hangs::{Part, watch};
+use crate::postgres::Server;
+use crate::postgres::ownership::DISK_PROBE;
+use crate::postgres::processes::blocking;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Writes a block beside the WAL once in `loop_wait` while PostgreSQL runs.
 pub async fn watch_disk(context: Rc<NodeContext>) {
@@ -63,9 +63,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::node::hangs::STEP;
-    use crate::host::node::made_up::{MadeUp, within};
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::node::hangs::STEP;
+    use crate::node::made_up::{MadeUp, within};
+    use surus_pure::cluster::sql_facts::SqlFacts;
 
     /// Without a flush it would end in memory, however the disk is. /dev/null takes any write, and refuses a flush.
     #[actix::test]

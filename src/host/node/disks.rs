@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use rustix::fs::statvfs;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::files::Files;
-use crate::host::postgres::processes::blocking;
-use crate::pure::config::Config;
-use crate::pure::doctor::{Disk, Trend};
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::files::Files;
+use crate::postgres::processes::blocking;
+use surus_pure::config::Config;
+use surus_pure::doctor::{Disk, Trend};
 
 /// Time between two readings.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -71,8 +71,8 @@ fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::host_facts;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::host_facts;
+    use crate::node::made_up::MadeUp;
 
     /// Spec: CON-18.
     #[actix::test]

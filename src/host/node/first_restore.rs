@@ -5,17 +5,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::upstream_login::{may_leave_archive, streams};
-use crate::host::node::{NodeContext, config_files};
-use crate::host::postgres::Server;
-use crate::host::postgres::conf_files::ConfFiles;
-use crate::host::postgres::start::Ready;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::operation::{Source, StopMode};
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::postgres::version::Feature;
-use crate::pure::problem::Problem;
+use crate::node::upstream_login::{may_leave_archive, streams};
+use crate::node::{NodeContext, config_files};
+use crate::postgres::Server;
+use crate::postgres::conf_files::ConfFiles;
+use crate::postgres::start::Ready;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::operation::{Source, StopMode};
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::Problem;
 
 /// Limit for a server to replay its WAL before it accepts connections.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -170,10 +170,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::node::upstream_login::ADVISED_LIMIT_S;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use crate::node::upstream_login::ADVISED_LIMIT_S;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::flow::node::State;
 
     /// A standby cluster may have its newest WAL there alone; so may a copy that was made without a leader.
     #[actix::test]
@@ -209,7 +209,8 @@ mod tests {
     #[test]
     fn the_advised_limit_ends_a_restore_command_before_a_restart() {
         assert!(Duration::from_secs(ADVISED_LIMIT_S) < RESTORE_MAX);
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
+        let page =
+            Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("docs/configuration.md");
         let page = std::fs::read_to_string(page).expect("it is there");
         assert!(page.contains(&format!("`timeout {ADVISED_LIMIT_S}`")));
     }

@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use actix::prelude::*;
 
-use crate::host::clock;
-use crate::host::node::monitor::PostgresDied;
-use crate::host::node::{NodeContext, transitions};
-use crate::host::operations;
-use crate::host::rng::random_id;
-use crate::pure::flow::any::{self as flows, Creation, Local};
-use crate::pure::machine::any::{Answer, JournalEntry, Occurrence};
-use crate::pure::machine::stack::{ChildOf, Frame, Order, Outcome};
-use crate::pure::node::situation::Situation;
-use crate::pure::operation::{FlowInput, Operation, Report};
-use crate::pure::problem::Problem;
-use crate::pure::view::{MachineView, Recorded, TransitionView};
+use crate::clock;
+use crate::node::monitor::PostgresDied;
+use crate::node::{NodeContext, transitions};
+use crate::operations;
+use crate::rng::random_id;
 use ledger::{Ledger, last_record, refused};
+use surus_pure::flow::any::{self as flows, Creation, Local};
+use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
+use surus_pure::machine::stack::{ChildOf, Frame, Order, Outcome};
+use surus_pure::node::situation::Situation;
+use surus_pure::operation::{FlowInput, Operation, Report};
+use surus_pure::problem::Problem;
+use surus_pure::view::{MachineView, Recorded, TransitionView};
 
 /// Transitions kept in memory for `dump`.
 const TRANSITIONS_MAX: usize = 50;

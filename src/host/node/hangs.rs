@@ -1,10 +1,10 @@
 //! Notices a part of PostgreSQL that hangs while the rest of it goes on.
 use std::time::Duration;
 
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::pure::cluster::promotion::hangs_since;
-use crate::pure::consensus::io::Input;
+use crate::clock;
+use crate::node::NodeContext;
+use surus_pure::cluster::promotion::hangs_since;
+use surus_pure::consensus::io::Input;
 
 /// Pause between two looks at an answer that has not come.
 pub const STEP: Duration = Duration::from_millis(250);
@@ -64,7 +64,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::made_up::MadeUp;
 
     #[actix::test]
     async fn a_part_hangs_once_an_answer_takes_longer_than_the_ttl() {

@@ -1,13 +1,13 @@
 //! After a promotion: the archive gets the histories of the timelines below the leader's own.
 use std::rc::Rc;
 
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::host::node::local_state::ArchivedHistories;
-use crate::host::postgres::Server;
-use crate::host::postgres::timelines::{Passage, name};
-use crate::pure::cluster::Millis;
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::node::NodeContext;
+use crate::node::local_state::ArchivedHistories;
+use crate::postgres::Server;
+use crate::postgres::timelines::{Passage, name};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::Problem;
 
 /// Number of refused offers after which the archive gets no more.
 const ATTEMPTS: u32 = 3;
@@ -91,8 +91,8 @@ fn names(timelines: &[u32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
 
     #[actix::test]
     async fn a_leader_above_the_first_timeline_offers_histories() {

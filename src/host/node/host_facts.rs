@@ -9,15 +9,15 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::host::clock;
-use crate::host::config::{check_prerequisites, exposures};
-use crate::host::node::{NodeContext, disks, host_memory, other_managers, server_facts};
-use crate::host::postgres::Server;
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::tls::{certificates, ends_at};
-use crate::pure::config::{Config, Postgresql};
-use crate::pure::doctor::{HostFacts, Postmaster, Service};
-use crate::pure::flow::replica_build::BASEBACKUP;
+use crate::clock;
+use crate::config::{check_prerequisites, exposures};
+use crate::node::{NodeContext, disks, host_memory, other_managers, server_facts};
+use crate::postgres::Server;
+use crate::postgres::processes::blocking;
+use crate::postgres::tls::{certificates, ends_at};
+use surus_pure::config::{Config, Postgresql};
+use surus_pure::doctor::{HostFacts, Postmaster, Service};
+use surus_pure::flow::replica_build::BASEBACKUP;
 
 /// Limit for PostgreSQL, and for systemd, to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -196,8 +196,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::config::ServerTls;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::config::ServerTls;
 
     #[actix::test]
     async fn a_disk_is_seen_once_with_all_that_lies_there() {
@@ -217,7 +217,7 @@ mod tests {
     async fn the_guard_is_asked_what_it_lacks() {
         let node = MadeUp::new("");
         assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is none");
-        let guard = crate::host::guard::Guard::unread(1, 1);
+        let guard = crate::guard::Guard::unread(1, 1);
         *node.context.guarding.process.borrow_mut() = Some(guard.into());
         assert!(look(&node.context).await.guard.lacks_resume_timer);
     }

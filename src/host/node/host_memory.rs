@@ -1,7 +1,7 @@
 //! The memory of this host for `doctor`, as the kernel tells of it.
 use std::fs;
 
-use crate::pure::doctor::Memory;
+use surus_pure::doctor::Memory;
 
 /// Looks at it; `guard` is the process id of the node's guard, if it has one.
 pub fn look(guard: Option<u32>) -> Memory {
@@ -34,10 +34,10 @@ mod tests {
     use std::rc::Rc;
 
     use super::*;
-    use crate::host::clock;
-    use crate::host::guard::Guard;
-    use crate::host::node::host_facts;
-    use crate::host::node::made_up::MadeUp;
+    use crate::clock;
+    use crate::guard::Guard;
+    use crate::node::host_facts;
+    use crate::node::made_up::MadeUp;
 
     /// Spec: CON-18.
     #[actix::test]

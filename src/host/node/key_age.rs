@@ -8,11 +8,11 @@ use std::path::Path;
 
 use tokio::sync::oneshot;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::processes::blocking;
-use crate::host::rekey::Rekey;
-use crate::host::{clock, private};
-use crate::pure::problem::{Problem, ResultExt};
+use crate::node::NodeContext;
+use crate::postgres::processes::blocking;
+use crate::rekey::Rekey;
+use crate::{clock, private};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// The note in `raft.data_dir`: the key, and the second since 1970 at which it was seen first.
 const NOTE: &str = "key-since";
@@ -64,9 +64,9 @@ fn since(note: &Path, key: &str, now_s: u64) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::Member;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::node_key::NodeKey;
+    use surus_pure::cluster::state::Member;
 
     /// Spec: SEC-15.
     #[test]

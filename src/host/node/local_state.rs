@@ -3,29 +3,29 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 
-use crate::host::complaints::Complaints;
-use crate::host::node::disks::Room;
-use crate::host::node::remarks::Remarks;
-use crate::host::node::warnings::Warnings;
-use crate::host::node::{certificates, logical_slots};
-use crate::host::postgres::check_settings::Verdict;
-use crate::host::postgres::copy_id::Beside;
-use crate::host::postgres::copy_report::CopyProgress;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
-use crate::pure::cluster::poll_sequence::PollSequence;
-use crate::pure::cluster::reception::Reception;
-use crate::pure::cluster::slots::Orphans;
-use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
-use crate::pure::cluster::state::CopyId;
-use crate::pure::cluster::sync::waits_for_nobody;
-use crate::pure::flow::node::State;
-use crate::pure::node::status;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::settings::Parameters;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::postgres::target::RecoveryProgress;
+use crate::complaints::Complaints;
+use crate::node::disks::Room;
+use crate::node::remarks::Remarks;
+use crate::node::warnings::Warnings;
+use crate::node::{certificates, logical_slots};
+use crate::postgres::check_settings::Verdict;
+use crate::postgres::copy_id::Beside;
+use crate::postgres::copy_report::CopyProgress;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
+use surus_pure::cluster::poll_sequence::PollSequence;
+use surus_pure::cluster::reception::Reception;
+use surus_pure::cluster::slots::Orphans;
+use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::cluster::state::CopyId;
+use surus_pure::cluster::sync::waits_for_nobody;
+use surus_pure::flow::node::State;
+use surus_pure::node::status;
+use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::settings::Parameters;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::target::RecoveryProgress;
 
 /// State of the local PostgreSQL as last observed, and notes of the node on its own work.
 #[derive(Default)]

@@ -6,25 +6,25 @@ pub(super) mod synchronization;
 
 use std::rc::Rc;
 
-use crate::host::node::{NodeContext, monitor, source};
-use crate::host::postgres::Server;
-use crate::host::postgres::conf_files::ConfFiles;
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::refusal::sqlstate;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::slots::logical::{Known, Step};
-use crate::pure::cluster::slots::replica::Replica;
-use crate::pure::cluster::slots::restarts::Restarts;
-use crate::pure::cluster::slots::unusable::unusable;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::config::Decoding;
-use crate::pure::operation::Source;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::node::{NodeContext, monitor, source};
+use crate::postgres::Server;
+use crate::postgres::conf_files::ConfFiles;
+use crate::postgres::processes::blocking;
+use crate::postgres::refusal::sqlstate;
 use promotion::judge;
 use restart::restart_for_slots;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::slots::logical::{Known, Step};
+use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::cluster::slots::unusable::unusable;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::Decoding;
+use surus_pure::operation::Source;
+use surus_pure::problem::{Problem, ResultExt};
 
-pub use crate::pure::cluster::slots::logical::wanted;
 pub use promotion::{drop_unready, lead_on};
+pub use surus_pure::cluster::slots::logical::wanted;
 
 /// File in the state directory with what this node remembers of the slots.
 const NOTE: &str = "logical_slots";

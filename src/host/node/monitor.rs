@@ -11,20 +11,20 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::host::clock;
-use crate::host::consensus::Word;
-use crate::host::node::{NodeContext, second_primary};
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::query::Monitor;
-use crate::host::postgres::refusal::Refusal;
-use crate::host::postgres::session::Session;
-use crate::pure::cluster::reception::shared_position;
-use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
-use crate::pure::config::POLL_MS_MAX;
-use crate::pure::consensus::io::Input;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::session_options::question_ms;
-use crate::pure::postgres::state::Role;
+use crate::clock;
+use crate::consensus::Word;
+use crate::node::{NodeContext, second_primary};
+use crate::postgres::processes::blocking;
+use crate::postgres::query::Monitor;
+use crate::postgres::refusal::Refusal;
+use crate::postgres::session::Session;
+use surus_pure::cluster::reception::shared_position;
+use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::consensus::io::Input;
+use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::session_options::question_ms;
+use surus_pure::postgres::state::Role;
 
 pub use pending_restart::{keep_pending_restart, pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};

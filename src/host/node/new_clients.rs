@@ -2,10 +2,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::node::hangs::{Part, watch};
-use crate::host::postgres::Server;
-use crate::host::postgres::client_probe::until_answered;
+use crate::node::NodeContext;
+use crate::node::hangs::{Part, watch};
+use crate::postgres::Server;
+use crate::postgres::client_probe::until_answered;
 
 /// Connects once in a ttl while PostgreSQL runs.
 pub async fn watch_answers(context: Rc<NodeContext>) {
@@ -35,9 +35,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::held::Hold;
-    use crate::host::postgres::made_up::{Process, listening};
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::held::Hold;
+    use crate::postgres::made_up::{Process, listening};
 
     /// For up to a minute the next one would count as hung as well.
     #[actix::test]

@@ -2,8 +2,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::host::postgres::files::Files;
-use crate::pure::postgres::recovery::setting_in;
+use crate::postgres::files::Files;
+use surus_pure::postgres::recovery::setting_in;
 
 /// Programs that promote, restart or copy a PostgreSQL by themselves.
 const MANAGERS: [&str; 5] = ["pacemakerd", "patroni", "pg_autoctl", "repmgrd", "stolon-keeper"];

@@ -1,8 +1,8 @@
 //! The dynamic configuration in a file beside the data, where Patroni keeps its own copy: whoever goes back
 //! to Patroni finds the present values. Surus itself never takes anything over from it.
-use crate::host::node::NodeContext;
-use crate::host::postgres::processes::blocking;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::processes::blocking;
+use surus_pure::problem::Problem;
 
 /// Name of the file in the data directory.
 pub const CACHE: &str = "patroni.dynamic.json";
@@ -28,7 +28,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::made_up::MadeUp;
 
     /// An empty directory has to stay one: a copy is made there.
     #[actix::test]

@@ -2,16 +2,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::deadline::lock;
-use crate::host::node::first_restore::RECOVERY_MAX;
-use crate::host::node::{NodeContext, config_files, first_restore};
-use crate::host::operations::guard;
-use crate::host::operations::start_stop::must_be_ours;
-use crate::host::postgres::start::Ready;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::operation::{Source, StopMode};
-use crate::pure::postgres::state::PgState;
-use crate::pure::problem::Problem;
+use crate::deadline::lock;
+use crate::node::first_restore::RECOVERY_MAX;
+use crate::node::{NodeContext, config_files, first_restore};
+use crate::operations::guard;
+use crate::operations::start_stop::must_be_ours;
+use crate::postgres::start::Ready;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::operation::{Source, StopMode};
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::Problem;
 
 const FAST_STOP_MAX: Duration = Duration::from_millis(FAST_STOP_MS_MAX);
 

@@ -2,15 +2,15 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::host::consensus::{SetMember, SetPki};
-use crate::host::node::{NodeContext, config_files, watchdog};
-use crate::host::peer::Access;
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::{Connection, Server};
-use crate::host::{config, log, member, secrets};
-use crate::pure::config::change::{Change, change};
-use crate::pure::config::{Config, Fault, Raft};
-use crate::pure::problem::Problem;
+use crate::consensus::{SetMember, SetPki};
+use crate::node::{NodeContext, config_files, watchdog};
+use crate::peer::Access;
+use crate::postgres::processes::blocking;
+use crate::postgres::{Connection, Server};
+use crate::{config, log, member, secrets};
+use surus_pure::config::change::{Change, change};
+use surus_pure::config::{Config, Fault, Raft};
+use surus_pure::problem::Problem;
 
 /// Reads the file again and puts into force what can be; returns a sentence for each change that is
 /// not.

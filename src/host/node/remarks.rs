@@ -1,6 +1,6 @@
 //! Sentences of a node about itself in the list of members, beside its state: a scheduled action that it has
 //! dropped, and an upstream that it cannot follow before the pause is over.
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// Time in ms for which it is told that a scheduled action was dropped.
 const DROPPED_MS: Millis = 3_600_000;

@@ -5,15 +5,15 @@ mod section;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::{NodeContext, source};
-use crate::host::postgres::Server;
-use crate::host::postgres::upstream::Probe;
-use crate::pure::cluster::facts::RemoteFacts;
-use crate::pure::cluster::remote::{RemoteRelation, SLOT_LOOKS};
-use crate::pure::config::{HostPort, StandbyCluster};
-use crate::pure::operation::Source;
-use crate::pure::postgres::state::Role;
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, source};
+use crate::postgres::Server;
+use crate::postgres::upstream::Probe;
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::remote::{RemoteRelation, SLOT_LOOKS};
+use surus_pure::config::{HostPort, StandbyCluster};
+use surus_pure::operation::Source;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
 
 pub use section::check_section;
 

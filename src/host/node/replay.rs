@@ -2,8 +2,8 @@
 use std::rc::Rc;
 
 use super::NodeContext;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::problem::Problem;
 
 /// Lets such a standby end, as PostgreSQL before 14 did by itself: it is started again with the
 /// settings of its control file. Replay that an operator has paused stays so.
@@ -50,9 +50,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::flow::node::State;
 
     #[test]
     fn only_a_smaller_number_is_lower() {

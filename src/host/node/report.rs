@@ -1,24 +1,24 @@
 //! The node's reports on itself: facts for the other members, views and sentences for REST.
 use std::sync::Arc;
 
-use crate::host::deadline::lock;
-use crate::host::node::context::{NodeContext, Shown};
-use crate::host::node::local_state::LocalState;
-use crate::host::node::{copy_progress, logical_slots};
-use crate::host::{clock, member, watchdog};
-use crate::pure::chart::Name;
-use crate::pure::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::promotion::has_declined;
-use crate::pure::cluster::state::Purpose;
-use crate::pure::cluster::{Millis, NEVER};
-use crate::pure::config::Dynamic;
-use crate::pure::flow::node::{Node, State};
-use crate::pure::machine::Flow;
-use crate::pure::node::status::{self, why_blocked};
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::view::{LocalView, WatchdogView};
+use crate::deadline::lock;
+use crate::node::context::{NodeContext, Shown};
+use crate::node::local_state::LocalState;
+use crate::node::{copy_progress, logical_slots};
+use crate::{clock, member, watchdog};
+use surus_pure::chart::Name;
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
+use surus_pure::cluster::last_leader::LastLeader;
+use surus_pure::cluster::promotion::has_declined;
+use surus_pure::cluster::state::Purpose;
+use surus_pure::cluster::{Millis, NEVER};
+use surus_pure::config::Dynamic;
+use surus_pure::flow::node::{Node, State};
+use surus_pure::machine::Flow;
+use surus_pure::node::status::{self, why_blocked};
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::view::{LocalView, WatchdogView};
 
 /// The wall clock at which `pre_promote` failed, for as long as that keeps this node from leading.
 fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {

@@ -6,21 +6,21 @@ use actix::Addr;
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::host::clock;
-use crate::host::consensus::{Consensus, PromiseOverRest, Propose};
-use crate::host::node::config_files;
-use crate::host::node::{NodeContext, host_facts, reload, remote_monitor};
-use crate::host::rekey::Rekey;
-use crate::host::request::{Request, propose_wait_ms};
-use crate::host::snapshot_key::DrawSnapshotKey;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::consensus::io::Input;
-use crate::pure::dump;
-use crate::pure::operation::ReinitOptions;
-use crate::pure::patroni::restart::STARTED;
-use crate::pure::postgres::state::PgState;
-use crate::pure::problem::{Problem, problem};
+use crate::clock;
+use crate::consensus::{Consensus, PromiseOverRest, Propose};
+use crate::node::config_files;
+use crate::node::{NodeContext, host_facts, reload, remote_monitor};
+use crate::rekey::Rekey;
+use crate::request::{Request, propose_wait_ms};
+use crate::snapshot_key::DrawSnapshotKey;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::FailoverRequest;
+use surus_pure::consensus::io::Input;
+use surus_pure::dump;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::restart::STARTED;
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for a cancelled task to end.
 const CALL_OFF_MAX: Duration = Duration::from_secs(10);

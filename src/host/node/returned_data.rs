@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::disk::exact_bytes_in;
-use crate::host::postgres::processes::blocking;
-use crate::pure::cluster::facts::{DataDirectory, Phase};
-use crate::pure::problem::{Problem, problem};
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::disk::exact_bytes_in;
+use crate::postgres::processes::blocking;
+use surus_pure::cluster::facts::{DataDirectory, Phase};
+use surus_pure::problem::{Problem, problem};
 
 /// Pause between two looks. Data count once their size has not changed for so long: `cp` may write the control file
 /// long before the last table, and no server may start on a part.
@@ -67,8 +67,8 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::flow::node::State;
 
     /// A node that waits for a copy, with a control file in its data directory.
     fn waiting() -> (MadeUp, Server) {

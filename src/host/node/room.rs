@@ -1,17 +1,17 @@
 //! Checks that the disk has room for a repair. A refusal changes nothing; the flow asks again.
 use std::rc::Rc;
 
-use crate::host::node::{NodeContext, source, unarchived};
-use crate::host::postgres::Server;
-use crate::host::postgres::old_wal::wal_of;
-use crate::host::postgres::refusal::{Refusal, sqlstate};
-use crate::host::postgres::rewind_space::source_files;
-use crate::host::postgres::room::size_of;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::cluster::loss::parted;
-use crate::pure::operation::{Source, WipePermission};
-use crate::pure::postgres::history::Lineage;
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, source, unarchived};
+use crate::postgres::Server;
+use crate::postgres::old_wal::wal_of;
+use crate::postgres::refusal::{Refusal, sqlstate};
+use crate::postgres::rewind_space::source_files;
+use crate::postgres::room::size_of;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::loss::parted;
+use surus_pure::operation::{Source, WipePermission};
+use surus_pure::postgres::history::Lineage;
+use surus_pure::problem::{Problem, problem};
 
 /// Checks the room for a copy of this source. Present data that is removed for it counts as free.
 ///
@@ -154,11 +154,11 @@ async fn size(context: &NodeContext, source: Option<&Source>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::{answering, control_data, write_segment};
-    use crate::pure::flow::node::State;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::{answering, control_data, write_segment};
+    use surus_pure::flow::node::State;
+    use surus_pure::postgres::history::Switch;
+    use surus_pure::postgres::lsn::Lsn;
 
     const LOGINS: &str = "  authentication: {superuser: {username: boss, sslmode: disable}, \
         replication: {username: rep}}\n";

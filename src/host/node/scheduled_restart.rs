@@ -3,8 +3,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::host::private;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::private;
+use surus_pure::problem::{Problem, ResultExt};
 
 const FILE: &str = "restart.json";
 

@@ -1,14 +1,14 @@
 //! A second primary that a person has made here in a pause. What it wrote has to be known, too, when it is a standby
 //! again, before the pause is over or after it: it may be on the leader's own timeline, and would follow with rows that
 //! no other node has.
-use crate::host::deadline::lock;
-use crate::host::node::NodeContext;
-use crate::host::postgres::copy_id::Beside;
-use crate::host::postgres::processes::blocking;
-use crate::pure::cluster::sql_facts::ANY_TIMELINE;
-use crate::pure::cluster::state::CopyId;
-use crate::pure::postgres::history::Switch;
-use crate::pure::problem::Problem;
+use crate::deadline::lock;
+use crate::node::NodeContext;
+use crate::postgres::copy_id::Beside;
+use crate::postgres::processes::blocking;
+use surus_pure::cluster::sql_facts::ANY_TIMELINE;
+use surus_pure::cluster::state::CopyId;
+use surus_pure::postgres::history::Switch;
+use surus_pure::problem::Problem;
 
 /// Remembers a PostgreSQL that accepts writes here without a lease; call it after each poll.
 pub async fn note_writes(context: &NodeContext) {
@@ -103,11 +103,11 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::host::guard::GuardHandle;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::flow::node::Node;
-    use crate::pure::machine::Machine;
+    use crate::guard::GuardHandle;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::flow::node::Node;
+    use surus_pure::machine::Machine;
 
     /// Spec: PA-46, PA-55.
     #[actix::test]

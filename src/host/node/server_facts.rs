@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::config::overridden;
-use crate::pure::postgres::version::{Feature, Version};
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::config::overridden;
+use surus_pure::postgres::version::{Feature, Version};
 
 /// Limit for PostgreSQL to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);

@@ -1,10 +1,10 @@
 //! Sees to the physical replication slots of a node.
 use std::rc::Rc;
 
-use crate::host::clock;
-use crate::host::node::{NodeContext, logical_slots, monitor};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::node::slots::{Node, Slots};
+use crate::clock;
+use crate::node::{NodeContext, logical_slots, monitor};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::node::slots::{Node, Slots};
 
 /// Creates, moves and drops the slots of this node, with the housekeeping.
 pub async fn keep_slots(context: &Rc<NodeContext>) {
@@ -86,13 +86,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::telling;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::slots::Orphans;
-    use crate::pure::cluster::sql_facts::Slot;
-    use crate::pure::cluster::state::Pause;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::telling;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::slots::Orphans;
+    use surus_pure::cluster::sql_facts::Slot;
+    use surus_pure::cluster::state::Pause;
+    use surus_pure::postgres::lsn::Lsn;
 
     /// The operator sees to them alone.
     #[actix::test]

@@ -2,17 +2,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::Connection;
-use crate::host::postgres::account::Account;
-use crate::host::postgres::home_files::with_home_files;
-use crate::host::postgres::refusal::Refusal;
-use crate::host::postgres::replica::Remote;
-use crate::host::postgres::session::Session;
-use crate::pure::config::{HostPort, PgUser, Postgresql};
-use crate::pure::operation::Source;
-use crate::pure::postgres::conninfo::{pgpass, user_conninfo};
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::Connection;
+use crate::postgres::account::Account;
+use crate::postgres::home_files::with_home_files;
+use crate::postgres::refusal::Refusal;
+use crate::postgres::replica::Remote;
+use crate::postgres::session::Session;
+use surus_pure::config::{HostPort, PgUser, Postgresql};
+use surus_pure::operation::Source;
+use surus_pure::postgres::conninfo::{pgpass, user_conninfo};
+use surus_pure::problem::Problem;
 
 /// Limit for a login at the source of a pg_rewind, which itself has none: the source may ask an LDAP server first.
 const LOGIN_MAX: Duration = Duration::from_secs(10);
@@ -83,10 +83,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::listening;
-    use crate::host::postgres::session::CONNECT_TIMEOUT;
-    use crate::pure::config::Secret;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::listening;
+    use crate::postgres::session::CONNECT_TIMEOUT;
+    use surus_pure::config::Secret;
 
     #[actix::test]
     async fn each_user_gets_its_line_for_the_source() {

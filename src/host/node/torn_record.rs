@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::NodeContext;
-use crate::host::clock;
-use crate::pure::node::torn_record::{ForkWatch, suspect_position};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use crate::clock;
+use surus_pure::node::torn_record::{ForkWatch, suspect_position};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 /// Interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);

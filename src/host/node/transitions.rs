@@ -3,21 +3,21 @@ use std::time::Instant;
 
 use jiff::Timestamp;
 
-use crate::host::clock;
-use crate::host::node::callbacks;
-use crate::host::node::context::NodeContext;
-use crate::pure::chart::Name;
-use crate::pure::cluster::schedule::is_stale;
-use crate::pure::config::CreateMethod;
-use crate::pure::flow::cluster_init::{self, ClusterInit};
-use crate::pure::flow::node::{Node, State};
-use crate::pure::flow::replica_build::{self, ReplicaBuild};
-use crate::pure::flow::standby_leader::{self, StandbyLeader};
-use crate::pure::flow::switchover::{self, Switchover};
-use crate::pure::machine::Flow;
-use crate::pure::node::requests;
-use crate::pure::node::status::{self, why_blocked};
-use crate::pure::postgres::state::PgState;
+use crate::clock;
+use crate::node::callbacks;
+use crate::node::context::NodeContext;
+use surus_pure::chart::Name;
+use surus_pure::cluster::schedule::is_stale;
+use surus_pure::config::CreateMethod;
+use surus_pure::flow::cluster_init::{self, ClusterInit};
+use surus_pure::flow::node::{Node, State};
+use surus_pure::flow::replica_build::{self, ReplicaBuild};
+use surus_pure::flow::standby_leader::{self, StandbyLeader};
+use surus_pure::flow::switchover::{self, Switchover};
+use surus_pure::machine::Flow;
+use surus_pure::node::requests;
+use surus_pure::node::status::{self, why_blocked};
+use surus_pure::postgres::state::PgState;
 
 /// Carries out the consequences of a transition of this flow; its record is written.
 pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
@@ -151,10 +151,10 @@ fn tell_dropped(context: &NodeContext) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{FailoverRequest, Pause};
-    use crate::pure::postgres::state::Role;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::state::{FailoverRequest, Pause};
+    use surus_pure::postgres::state::Role;
 
     #[actix::test]
     async fn a_creation_that_failed_is_shown_with_its_method() {

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::host::private;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::private;
+use surus_pure::problem::{Problem, ResultExt};
 
 const FILE: &str = "tried-methods.json";
 /// Time in s for which a copy proves its method: 30 days.

@@ -2,18 +2,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::timelines::Archiving;
-use crate::host::postgres::unarchived::{Handed, Originals};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::postgres::settings::parameter_text;
-use crate::pure::postgres::state::Role;
-use crate::pure::problem::{Problem, problem};
+use crate::clock;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::processes::blocking;
+use crate::postgres::timelines::Archiving;
+use crate::postgres::unarchived::{Handed, Originals};
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::settings::parameter_text;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for all files together; the rest is kept aside, so that no archive keeps a node out.
 pub const HAND_OVER_MAX: Duration = Duration::from_secs(60);

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::{NodeContext, source};
-use crate::pure::cluster::facts::Phase;
-use crate::pure::operation::Source;
-use crate::pure::postgres::version::{Feature, Version};
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, source};
+use surus_pure::cluster::facts::Phase;
+use surus_pure::operation::Source;
+use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::problem::{Problem, problem};
 
 /// Duration of one run of restore_command from which it is told, and left where that is possible.
 const RESTORE_MAX: Duration = Duration::from_secs(30);
@@ -131,10 +131,10 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::Process;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::Process;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::flow::node::State;
 
     #[actix::test]
     async fn a_member_that_a_replica_does_not_stream_from_is_asked_why() {

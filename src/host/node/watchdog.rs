@@ -1,10 +1,10 @@
 //! The kernel's watchdog beside an armed guard: opened, opened again, and replaced by another one.
-use crate::host::consensus::WatchdogOpened;
-use crate::host::deadline::lock;
-use crate::host::node::NodeContext;
-use crate::host::watchdog::{Watchdog, stop_left_over};
-use crate::pure::problem::Problem;
-use crate::pure::watchdog::{Mode, Step, step};
+use crate::consensus::WatchdogOpened;
+use crate::deadline::lock;
+use crate::node::NodeContext;
+use crate::watchdog::{Watchdog, stop_left_over};
+use surus_pure::problem::Problem;
+use surus_pure::watchdog::{Mode, Step, step};
 
 /// Opens the kernel's watchdog, where the configuration asks for one and the lease can end: in a pause only that of a
 /// leader that is replaced can.
@@ -74,10 +74,10 @@ pub fn change_watchdog(context: &NodeContext) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::guard::GuardHandle;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::NEVER;
-    use crate::pure::cluster::state::Pause;
+    use crate::guard::GuardHandle;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::NEVER;
+    use surus_pure::cluster::state::Pause;
 
     /// No machine is to be reset while the cluster is paused.
     #[actix::test]

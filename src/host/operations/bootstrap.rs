@@ -2,23 +2,23 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::node::config_files::{self, recovery_files, restored};
-use crate::host::operations::{data_directory, guard};
-use crate::host::postgres::bootstrap_marker::{BootstrapMarker, Phase};
-use crate::host::postgres::conf_files::Signal;
-use crate::host::postgres::create::script_dsn;
-use crate::host::postgres::program::Output;
-use crate::host::postgres::removal::make_data_dir;
-use crate::host::postgres::roles::{Role as NewRole, RoleKind};
-use crate::host::postgres::start::Ready;
-use crate::host::postgres::{Connection, Server};
-use crate::pure::config::{Bootstrap, CustomMethod, PgUser, Postgresql};
-use crate::pure::flow::bootstrap::INITDB;
-use crate::pure::operation::{Ran, Report, WipePermission};
-use crate::pure::postgres::conninfo::pgpass;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::problem::{Problem, problem};
+use crate::node::NodeContext;
+use crate::node::config_files::{self, recovery_files, restored};
+use crate::operations::{data_directory, guard};
+use crate::postgres::bootstrap_marker::{BootstrapMarker, Phase};
+use crate::postgres::conf_files::Signal;
+use crate::postgres::create::script_dsn;
+use crate::postgres::program::Output;
+use crate::postgres::removal::make_data_dir;
+use crate::postgres::roles::{Role as NewRole, RoleKind};
+use crate::postgres::start::Ready;
+use crate::postgres::{Connection, Server};
+use surus_pure::config::{Bootstrap, CustomMethod, PgUser, Postgresql};
+use surus_pure::flow::bootstrap::INITDB;
+use surus_pure::operation::{Ran, Report, WipePermission};
+use surus_pure::postgres::conninfo::pgpass;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for the postmaster to write its lock file; recovery may take longer.
 const STANDING_MAX: Duration = Duration::from_secs(120);
@@ -266,7 +266,7 @@ pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem
     let (Some(script), Some(own)) = (script, &config.postgresql) else { return Ok(Report::Done) };
     let server = context.server()?;
     let passfile = |to: &Connection| {
-        let address = crate::pure::config::HostPort { host: to.host.clone(), port: own.port };
+        let address = surus_pure::config::HostPort { host: to.host.clone(), port: own.port };
         pgpass(&own.superuser, &address)
     };
     let bootstrap_marker = server.bootstrap_marker()?;

@@ -2,15 +2,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::clock;
-use crate::host::node::{NodeContext, room, unarchived};
-use crate::host::postgres::Server;
-use crate::host::postgres::inspect::{CLEARING, STARTED};
-use crate::host::postgres::processes::blocking;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::node::clearing::{Clearing, LEADER_MS_MAX, is_permitted_by};
-use crate::pure::operation::{REINITIALIZE, Report, WipePermission};
-use crate::pure::problem::{Problem, problem};
+use crate::clock;
+use crate::node::{NodeContext, room, unarchived};
+use crate::postgres::Server;
+use crate::postgres::inspect::{CLEARING, STARTED};
+use crate::postgres::processes::blocking;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::node::clearing::{Clearing, LEADER_MS_MAX, is_permitted_by};
+use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
+use surus_pure::problem::{Problem, problem};
 
 /// Suffix of a failed attempt to create the cluster, which no client ever wrote to.
 const FAILED: &str = "failed";
@@ -184,9 +184,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::SqlFacts;
 
     /// The member n2 leads under the lease 3, and its PostgreSQL has given this answer.
     fn leads(node: &MadeUp, in_recovery: bool) {

@@ -3,21 +3,21 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::clock;
-use crate::host::deadline::lock;
-use crate::host::guard::{Guard, stray};
-use crate::host::node::NodeContext;
-use crate::host::node::watchdog::open_watchdog;
-use crate::host::postgres::Server;
-use crate::host::postgres::held::Hold;
-use crate::host::postgres::processes::blocking;
-use crate::host::postgres::removal::make_data_dir;
-use crate::host::watchdog::{Watchdog, stop_left_over};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::guard::{awaits_lease, covers};
-use crate::pure::operation::{Report, StopMode};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::clock;
+use crate::deadline::lock;
+use crate::guard::{Guard, stray};
+use crate::node::NodeContext;
+use crate::node::watchdog::open_watchdog;
+use crate::postgres::Server;
+use crate::postgres::held::Hold;
+use crate::postgres::processes::blocking;
+use crate::postgres::removal::make_data_dir;
+use crate::watchdog::{Watchdog, stop_left_over};
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::guard::{awaits_lease, covers};
+use surus_pure::operation::{Report, StopMode};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 const STEP: Duration = Duration::from_millis(50);
 /// Pause between two attempts to replace a guard.

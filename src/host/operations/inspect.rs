@@ -4,14 +4,14 @@
 //! it proves nothing, neither that PostgreSQL runs nor that it does not.
 use std::rc::Rc;
 
-use crate::host::node::NodeContext;
-use crate::host::operations::guard;
-use crate::host::postgres::Server;
-use crate::host::postgres::processes::blocking;
-use crate::host::programs::find_bin_dir_of;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::operation::{Inspection, Report};
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::operations::guard;
+use crate::postgres::Server;
+use crate::postgres::processes::blocking;
+use crate::programs::find_bin_dir_of;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::operation::{Inspection, Report};
+use surus_pure::problem::Problem;
 
 /// Inspects the node. `numbered` counts only a number that this state directory noted.
 ///
@@ -120,12 +120,12 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::host::deadline::lock;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::{Process, install};
-    use crate::host::postgres::processes;
-    use crate::host::programs::PROGRAMS;
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::deadline::lock;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::{Process, install};
+    use crate::postgres::processes;
+    use crate::programs::PROGRAMS;
+    use surus_pure::cluster::sql_facts::SqlFacts;
 
     #[actix::test]
     async fn a_look_tells_whether_a_server_runs_and_whose_it_is() {

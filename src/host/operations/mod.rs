@@ -24,10 +24,10 @@ use bootstrap::{create_roles, create_superuser, post_bootstrap};
 use recovery_target::{await_recovery, check_target};
 use start_stop::start;
 
-use crate::host::node::NodeContext;
-use crate::host::node::bootstrap_retry::{Needs, retried};
-use crate::pure::operation::{Operation as Op, Report, StartAs};
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::node::bootstrap_retry::{Needs, retried};
+use surus_pure::operation::{Operation as Op, Report, StartAs};
+use surus_pure::problem::Problem;
 
 /// Runs one operation. Dropping the future ends the programs that it started, except PostgreSQL and
 /// the guard.
@@ -98,8 +98,8 @@ fn creates(node: &NodeContext, start_as: &StartAs) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::flow::node::State;
 
     #[actix::test]
     async fn only_the_primary_of_a_new_cluster_is_started_again() {

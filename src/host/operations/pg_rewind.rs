@@ -6,15 +6,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::rewind::{ensure_loss_reported, namesake};
-use crate::host::node::{NodeContext, config_files, room, source, unarchived};
-use crate::host::postgres::Server;
-use crate::host::postgres::program::Program;
-use crate::host::postgres::replica::Remote;
-use crate::pure::config::{CommandOption, HostPort, Postgresql};
-use crate::pure::operation::{Report, Source};
-use crate::pure::postgres::conninfo::user_conninfo;
-use crate::pure::postgres::state::PgState;
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, config_files, room, source, unarchived};
+use crate::postgres::Server;
+use crate::postgres::program::Program;
+use crate::postgres::replica::Remote;
+use surus_pure::config::{CommandOption, HostPort, Postgresql};
+use surus_pure::operation::{Report, Source};
+use surus_pure::postgres::conninfo::user_conninfo;
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::{Problem, problem};
 
 /// Longest run of restore_command that pg_rewind waits for; the cluster is copied anew after it.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
@@ -174,9 +174,9 @@ mod tests {
     use tokio::net::{TcpListener, UnixListener};
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::{answering, fatal, listening};
-    use crate::pure::flow::node::State;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::{answering, fatal, listening};
+    use surus_pure::flow::node::State;
 
     /// pg_rewind removes that WAL, and no other node archives it. The copy would be given up for a source that is gone.
     #[actix::test]

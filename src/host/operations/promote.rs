@@ -4,21 +4,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::host::clock;
-use crate::host::deadline::lock;
-use crate::host::node::{
+use crate::clock;
+use crate::deadline::lock;
+use crate::node::{
     NodeContext, callbacks, config_files, logical_slots, monitor, promotion_restart, slots,
 };
-use crate::host::operations::{guard, start_stop};
-use crate::host::postgres::Server;
-use crate::host::postgres::session::Session;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::promotion::{Patience, Replay, has_led_before};
-use crate::pure::cluster::sync::STRICT_PLACEHOLDER;
-use crate::pure::operation::Report;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::Role;
-use crate::pure::problem::{Problem, problem};
+use crate::operations::{guard, start_stop};
+use crate::postgres::Server;
+use crate::postgres::session::Session;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::promotion::{Patience, Replay, has_led_before};
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::operation::Report;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for a promotion, below that of the flow: one that stands still is given up long before.
 const PROMOTE_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::host::clock;
-use crate::host::consensus::{GiveUpVote, Propose};
-use crate::host::node::NodeContext;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::readiness::{CandidateWait, Readiness};
-use crate::pure::cluster::{RaftId, received};
-use crate::pure::consensus::io::{Input, PROPOSE_MS_MAX};
-use crate::pure::operation::Report;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::consensus::{GiveUpVote, Propose};
+use crate::node::NodeContext;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::readiness::{CandidateWait, Readiness};
+use surus_pure::cluster::{RaftId, received};
+use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
+use surus_pure::operation::Report;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 const PROPOSE_MAX: Duration = Duration::from_millis(PROPOSE_MS_MAX);
 const STEP: Duration = Duration::from_millis(50);
@@ -123,10 +123,10 @@ pub async fn give_up_vote(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::HistoryRow;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::state::HistoryRow;
 
     /// The leader hands over once its last record is elsewhere, too: `lsn` is where that begins.
     #[actix::test]

@@ -2,16 +2,16 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::refusal::Refusal;
-use crate::host::postgres::session::{Session, literal};
-use crate::host::postgres::{Connection, Server};
-use crate::pure::operation::Report;
-use crate::pure::postgres::state::PgState;
-use crate::pure::postgres::target::{
+use crate::node::NodeContext;
+use crate::postgres::refusal::Refusal;
+use crate::postgres::session::{Session, literal};
+use crate::postgres::{Connection, Server};
+use surus_pure::operation::Report;
+use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::target::{
     PARAMETERS, RecoveryEnd, RecoveryProgress, last_switch, left_by_restores,
 };
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 const STEP: Duration = Duration::from_millis(250);
 /// Number of refused logins after which the refusal is the result.
@@ -214,8 +214,8 @@ async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::answering;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::answering;
 
     #[test]
     fn an_operator_is_told_what_recovery_waits_for() {

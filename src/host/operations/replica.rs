@@ -5,25 +5,25 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::rewind::heard_sql;
-use crate::host::node::config_files;
-use crate::host::node::copy_method::{basebackup, run_method};
-use crate::host::node::local_state::CopyOutput;
-use crate::host::node::source::{self, replication_remote};
-use crate::host::node::{
+use crate::node::config_files;
+use crate::node::copy_method::{basebackup, run_method};
+use crate::node::local_state::CopyOutput;
+use crate::node::source::{self, replication_remote};
+use crate::node::{
     NodeContext, adoption, copy_progress, monitor, remote_monitor, room, unarchived,
 };
-use crate::host::operations::{data_directory, inspect};
-use crate::host::postgres::replica::Remote;
-use crate::host::postgres::tablespaces::tablespaces_of;
-use crate::host::postgres::{Server, method};
-use crate::pure::config::{CommandOption, HostPort, Postgresql, ReplicaMethod};
-use crate::pure::flow::replica_build::BASEBACKUP;
-use crate::pure::operation::{Report, Source, StartFault, WipePermission};
-use crate::pure::postgres::conninfo::pgpass;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::postgres::version::Version;
-use crate::pure::problem::{Problem, problem};
+use crate::operations::{data_directory, inspect};
+use crate::postgres::replica::Remote;
+use crate::postgres::tablespaces::tablespaces_of;
+use crate::postgres::{Server, method};
+use surus_pure::config::{CommandOption, HostPort, Postgresql, ReplicaMethod};
+use surus_pure::flow::replica_build::BASEBACKUP;
+use surus_pure::operation::{Report, Source, StartFault, WipePermission};
+use surus_pure::postgres::conninfo::pgpass;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::version::Version;
+use surus_pure::problem::{Problem, problem};
 
 /// Checks the method, its source and the room on the disk. Changes no data.
 ///

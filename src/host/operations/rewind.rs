@@ -3,18 +3,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::propose::propose;
-use crate::host::clock;
-use crate::host::node::{NodeContext, monitor, remote_monitor, room, source};
-use crate::host::postgres::Server;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::facts::{Facts, Phase};
-use crate::pure::cluster::loss::{Found, Loss, parted};
-use crate::pure::cluster::remote::leader_lacks_timeline;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::operation::{Report, Source};
-use crate::pure::postgres::history::{Divergence, Lineage, Switch};
-use crate::pure::problem::{Problem, ResultExt, problem};
-use crate::pure::view::View;
+use crate::clock;
+use crate::node::{NodeContext, monitor, remote_monitor, room, source};
+use crate::postgres::Server;
+use surus_pure::cluster::command::Command;
+use surus_pure::cluster::facts::{Facts, Phase};
+use surus_pure::cluster::loss::{Found, Loss, parted};
+use surus_pure::cluster::remote::leader_lacks_timeline;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::operation::{Report, Source};
+use surus_pure::postgres::history::{Divergence, Lineage, Switch};
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::view::View;
 
 /// Number of polls within which a standby that was pointed elsewhere streams, or does not.
 const STREAM_LOOKS: u32 = 10;

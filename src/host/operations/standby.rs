@@ -1,11 +1,11 @@
 //! Change of a standby's upstream, and its end.
 use std::rc::Rc;
 
-use crate::host::node::config_files;
-use crate::host::node::{NodeContext, callbacks, monitor, source};
-use crate::host::operations::start_stop;
-use crate::pure::operation::{Report, Source, StartAs};
-use crate::pure::problem::Problem;
+use crate::node::config_files;
+use crate::node::{NodeContext, callbacks, monitor, source};
+use crate::operations::start_stop;
+use surus_pure::operation::{Report, Source, StartAs};
+use surus_pure::problem::Problem;
 
 /// Points the standby at another upstream by a reload; one that does not run is started with it.
 ///
@@ -55,9 +55,9 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::{Process, facts, serving};
-    use crate::pure::postgres::state::Role;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::{Process, facts, serving};
+    use surus_pure::postgres::state::Role;
 
     /// It would write on, with the settings of a standby.
     #[actix::test]

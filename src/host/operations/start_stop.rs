@@ -2,25 +2,25 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::host::node::{
+use crate::node::{
     NodeContext, adoption, before_stop, callbacks, config_files, first_restore, logical_slots,
     monitor, source, unarchived,
 };
-use crate::host::operations::{bootstrap, guard};
-use crate::host::postgres::Server;
-use crate::host::postgres::processes::{blocking, is_pg_ctl_stopping};
-use crate::host::postgres::start::Ready;
-use crate::host::postgres::stop::StoppedBy;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::flow::node::State;
-use crate::pure::operation::{Report, StartAs, StopMode};
-use crate::pure::postgres::checkpoints::{REPEAT_MS_MAX, is_worth_another};
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::postgres::version::{Feature, Version};
-use crate::pure::postgres::wal;
-use crate::pure::problem::{Problem, problem};
+use crate::operations::{bootstrap, guard};
+use crate::postgres::Server;
+use crate::postgres::processes::{blocking, is_pg_ctl_stopping};
+use crate::postgres::start::Ready;
+use crate::postgres::stop::StoppedBy;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::flow::node::State;
+use surus_pure::operation::{Report, StartAs, StopMode};
+use surus_pure::postgres::checkpoints::{REPEAT_MS_MAX, is_worth_another};
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, problem};
 
 /// Time in which `pg_ctl stop` polls once more: twice its interval and a little.
 const PG_CTL_LOOKS: Duration = Duration::from_millis(250);

@@ -2,15 +2,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::config_files;
-use crate::host::node::{NodeContext, monitor};
-use crate::host::postgres::Server;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::sync::{
+use crate::node::config_files;
+use crate::node::{NodeContext, monitor};
+use crate::postgres::Server;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::sync::{
     STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody, waits_in_vain,
 };
-use crate::pure::operation::Report;
-use crate::pure::problem::Problem;
+use surus_pure::operation::Report;
+use surus_pure::problem::Problem;
 
 const SETTING: &str = "synchronous_standby_names";
 /// Limit for the value to be in force; the next cycle tries again.
@@ -79,9 +79,9 @@ async fn put_names(context: &Rc<NodeContext>, server: &Server, value: &str) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::{Process, facts, serving};
-    use crate::pure::cluster::state::Sync;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::{Process, facts, serving};
+    use surus_pure::cluster::state::Sync;
 
     /// Its restart would hold up the commits of the leader.
     #[actix::test]

@@ -18,10 +18,10 @@ use super::connection::{self, Inbound, Surroundings};
 use super::handshake::{self, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::{PeerEvent, tune};
-use crate::host::complaints::Complaints;
-use crate::host::panics::contain;
-use crate::host::rest::limit::network_of;
-use crate::pure::problem::Problem;
+use crate::complaints::Complaints;
+use crate::panics::contain;
+use crate::rest::limit::network_of;
+use surus_pure::problem::Problem;
 
 /// Limit of inbound connections, handshakes included.
 pub const INBOUND_MAX: usize = 64;

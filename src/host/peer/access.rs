@@ -2,9 +2,9 @@
 //! keys and tokens.
 use std::net::IpAddr;
 
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::config::{Config, JoinToken, PeerAccess, Raft};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::config::{Config, JoinToken, PeerAccess, Raft};
+use surus_pure::problem::{Problem, problem};
 
 /// Cost of Argon2id by SEC-13: 64 MiB, three passes.
 const MEMORY_KIB: u32 = 64 * 1024;
@@ -165,7 +165,7 @@ fn token_of(raft: &Raft) -> Result<Option<JoinToken>, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     /// The rule of a node with these keys in its section `raft`.
     fn rule(keys: &str, is_inside: bool) -> Result<Access, Problem> {

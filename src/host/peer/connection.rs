@@ -15,9 +15,9 @@ use super::queue::Queue;
 use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
-use crate::host::frame::Frame;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::frame::Frame;
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Shared parts that a connection needs besides its socket.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ impl Surroundings {
     pub fn with_peer(queue: &Arc<Queue>) -> Surroundings {
         queue.set_open(Some(2));
         let around = Surroundings::of_tests();
-        let addr = crate::pure::config::HostPort { host: "n2".into(), port: 1 };
+        let addr = surus_pure::config::HostPort { host: "n2".into(), port: 1 };
         around.routes.set(vec![addr], |_| super::routes::Target {
             queue: queue.clone(),
             redial: Arc::default(),
@@ -141,7 +141,7 @@ impl Peer {
     /// It greets anew: its state has changed, or its key.
     fn greeted(&mut self, bytes: &[u8], around: &mut Surroundings) -> Result<(), Problem> {
         #[cfg(test)]
-        crate::host::panics::tests::inject(bytes, "greeting");
+        crate::panics::tests::inject(bytes, "greeting");
         // It has to fit into the next handshake as well, and every greeting is judged, told and kept.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
             return Err(problem!("its greeting has {} bytes", bytes.len()));

@@ -16,10 +16,10 @@ use super::hello::{self, End};
 use super::queue::Queue;
 use super::tls::{self, Opened};
 use super::{PeerEvent, tune};
-use crate::host::complaints::REPEAT_AFTER;
-use crate::host::panics::contain;
-use crate::pure::config::HostPort;
-use crate::pure::problem::problem;
+use crate::complaints::REPEAT_AFTER;
+use crate::panics::contain;
+use surus_pure::config::HostPort;
+use surus_pure::problem::problem;
 
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);

@@ -15,9 +15,9 @@ use super::hello::{End, Hello};
 use super::identity::{Own, OwnKeys, Proof, Session};
 use super::pki::{Certificate, Pki};
 use super::tls::{Opened, Tls};
-use crate::host::store::PrivateKey;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::config::{HostPort, JoinToken};
+use crate::store::PrivateKey;
+use surus_pure::cluster::state::{ClusterState, Member};
+use surus_pure::config::{HostPort, JoinToken};
 
 /// More than a handshake has, and less than a socket holds.
 const BYTES_MAX: usize = 16 * 1024;

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 pub use self::trust::check_shown;
-pub(in crate::host) use self::trust::judge;
+pub(crate) use self::trust::judge;
 use self::trust::{same_id, shown, signer};
 use super::access::{Demand, Key, Keys};
 use super::hello::{self, End, Exchange, Hello, NONCE_BYTES, Opening};
@@ -33,8 +33,8 @@ use super::identity::{Own, OwnKeys, Proof, Session, Shown};
 use super::pki::Certificate;
 use super::tls::Opened;
 use super::wire::{Reader, Wire, Writer, split};
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for a whole handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ pub struct Live {
 
 /// The first frame: a greeting and what the proofs need.
 #[derive(Serialize, Deserialize)]
-pub(in crate::host) struct Greeting {
+pub(crate) struct Greeting {
     #[serde(flatten)]
     card: Card,
     nonce: Vec<u8>,

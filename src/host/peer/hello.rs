@@ -7,9 +7,9 @@ use serde_json::Value;
 use sha2::Sha256;
 
 use super::access::{Key, Keys};
-use crate::pure::consensus::quorum_loss::first_id;
-use crate::pure::consensus::saved::Voucher;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::consensus::quorum_loss::first_id;
+use surus_pure::consensus::saved::Voucher;
+use surus_pure::problem::{Problem, problem};
 
 /// First word of every greeting.
 pub const MAGIC: &str = "surus";

@@ -17,12 +17,12 @@ use sha2::{Digest, Sha256};
 use super::hello::{End, Hello};
 use super::pki::{Certificate, Pki};
 use super::tls;
-use crate::host::store::PrivateKey;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::config::JoinToken;
-use crate::pure::consensus::quorum_loss::first_id;
-use crate::pure::consensus::saved::{SnapshotKey, Voucher};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::store::PrivateKey;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::config::JoinToken;
+use surus_pure::consensus::quorum_loss::first_id;
+use surus_pure::consensus::saved::{SnapshotKey, Voucher};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Keys of one node that are proved and looked at: they must fit into a greeting.
 pub const KEYS_MAX: usize = 8;

@@ -49,10 +49,10 @@ use self::identity::Own;
 use self::queue::Queue;
 use self::routes::{Routes, Target};
 use super::listen;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::config::HostPort;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::config::HostPort;
+use surus_pure::problem::Problem;
 
 /// Capacity of the channel of events; reading from peers waits while it is full.
 const EVENTS_MAX: usize = 1024;

@@ -24,11 +24,11 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::hello::{End, Hello, clip};
 use super::wire::CERTIFICATE_BYTES_MAX;
-use crate::host::key_pair::Files;
-use crate::host::postgres::tls::{certificates, ends_at, in_time};
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::config::{Config, RaftTls};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::key_pair::Files;
+use crate::postgres::tls::{certificates, ends_at, in_time};
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::config::{Config, RaftTls};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 const CERTFILE: &str = "raft.tls.certfile";
 const KEYFILE: &str = "raft.tls.keyfile";

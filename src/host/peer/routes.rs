@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
 
 use super::queue::Queue;
-use crate::host::frame::Frame;
-use crate::pure::config::HostPort;
+use crate::frame::Frame;
+use surus_pure::config::HostPort;
 
 /// One address that is dialled.
 pub struct Target {

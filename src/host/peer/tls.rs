@@ -25,8 +25,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
-use crate::host::store::PrivateKey;
-use crate::pure::cluster::node_key::NodeKey;
+use crate::store::PrivateKey;
+use surus_pure::cluster::node_key::NodeKey;
 
 /// Name of this protocol in a TLS handshake.
 const ALPN: &[u8] = b"surus/2";

@@ -7,8 +7,8 @@ use tokio_util::bytes::{Bytes, BytesMut};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::tls::Stream;
-use crate::host::frame::{FRAME_BYTES_MAX, Frame};
-use crate::pure::problem::{Problem, problem};
+use crate::frame::{FRAME_BYTES_MAX, Frame};
+use surus_pure::problem::{Problem, problem};
 
 /// Largest frame of a handshake, in bytes; bounds the memory that an unknown peer can claim
 /// (SEC-44).
@@ -84,7 +84,7 @@ impl Writer {
     }
 }
 
-pub(in crate::host) fn render(wire: &Wire) -> Bytes {
+pub(crate) fn render(wire: &Wire) -> Bytes {
     let (kind, payload) = match wire {
         Wire::Hello(bytes) => (1, &bytes[..]),
         Wire::Proof(bytes) => (2, &bytes[..]),
@@ -99,7 +99,7 @@ pub(in crate::host) fn render(wire: &Wire) -> Bytes {
     [&[kind][..], payload].concat().into()
 }
 
-pub(in crate::host) fn parse(bytes: BytesMut) -> Result<Wire, Problem> {
+pub(crate) fn parse(bytes: BytesMut) -> Result<Wire, Problem> {
     let Some((kind, payload)) = bytes.split_first() else {
         return Err("it sent an empty frame".into());
     };

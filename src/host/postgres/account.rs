@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 /// A system account with everything a program needs of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,7 +141,7 @@ mod tests {
     use std::os::unix::fs::{lchown, symlink};
 
     use super::*;
-    use crate::host::postgres::program::Program;
+    use crate::postgres::program::Program;
 
     #[test]
     fn finds_root_by_name_and_number() {

@@ -1,8 +1,8 @@
 //! The crash recovery that comes before pg_rewind, by a PostgreSQL that serves no client.
 use super::Server;
 use super::filling::flush_reports_losses;
-use crate::pure::postgres::version::Feature;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Its checkpoint would remove WAL that pg_rewind reads next, from before the point where the histories part.
 const KEEP_WAL: &str = "wal_keep_size=1TB";
@@ -31,7 +31,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::with_programs;
+    use crate::postgres::made_up::with_programs;
 
     /// PostgreSQL 13 refuses to start with the name of a setting that it does not know.
     #[tokio::test]

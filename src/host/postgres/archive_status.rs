@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Server;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
     /// Names of the finished segments of the last timeline whose notes are missing, the oldest first. Those from before
@@ -51,7 +51,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::host::postgres::made_up::write_segment;
+    use crate::postgres::made_up::write_segment;
 
     /// The archive lacked it for ever where its server had lost its power, and became a standby.
     #[test]

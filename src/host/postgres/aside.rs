@@ -12,7 +12,7 @@ use super::Server;
 use super::files::Files;
 use super::ownership::{Outside, outside};
 use super::processes::beside;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Mark of a move that was begun, followed by its [`Move`].
 const MOVING: &str = "move-aside ";

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use super::Server;
 use super::conf_files::without_missing;
 use super::processes::{self, blocking};
-use crate::pure::config::CustomMethod;
-use crate::pure::postgres::connection_security::requires_channel_binding;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::CustomMethod;
+use surus_pure::postgres::connection_security::requires_channel_binding;
+use surus_pure::problem::{Problem, problem};
 
 const MARK: &str = "bootstrap";
 /// Name of the pg_hba file that admits this machine without a password while the restored passwords

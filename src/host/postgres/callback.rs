@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::account::Account;
 use super::program::{Program, quoted};
-use crate::host::clock;
+use crate::clock;
 
 /// Time after which the log names a callback that others have to wait for.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::Server;
-use crate::host::secrets;
-use crate::pure::postgres::entries::{Entry, Kind, of_settings};
-use crate::pure::postgres::owned::is_on_command_line;
-use crate::pure::postgres::settings::Parameters;
-use crate::pure::problem::{Problem, problem};
+use crate::secrets;
+use surus_pure::postgres::entries::{Entry, Kind, of_settings};
+use surus_pure::postgres::owned::is_on_command_line;
+use surus_pure::postgres::settings::Parameters;
+use surus_pure::problem::{Problem, problem};
 use trial::{Step, Trial};
 
-pub(in crate::host) use output::reason;
+pub(crate) use output::reason;
 
 /// Refused settings by name, each with the message of PostgreSQL.
 pub type Refused = BTreeMap<String, String>;
@@ -231,7 +231,7 @@ async fn search(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::with_programs;
+    use crate::postgres::made_up::with_programs;
 
     async fn refused(script: &str, names: &[&str]) -> Result<Vec<String>, Problem> {
         let dir = tempfile::tempdir().expect("a directory");

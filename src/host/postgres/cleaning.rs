@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Server;
 use super::processes::{blocking, kill_family};
-use crate::pure::problem::Problem;
+use surus_pure::problem::Problem;
 
 /// Time for the command while something waits for the checkpointer.
 const CLEANUP_MAX: Duration = Duration::from_secs(5);
@@ -47,8 +47,8 @@ fn checkpoints(title: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::inhabitants::is_working;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::inhabitants::is_working;
+    use crate::postgres::made_up::Process;
 
     #[test]
     fn the_checkpointer_is_told_by_its_title() {

@@ -54,7 +54,7 @@ mod tests {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
     use super::*;
-    use crate::host::postgres::made_up::listening;
+    use crate::postgres::made_up::listening;
 
     const SHORT: Duration = Duration::from_millis(100);
 

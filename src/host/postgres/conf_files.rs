@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use super::Server;
 use super::files::Files;
-use crate::pure::postgres::recovery::{setting_in, without, without_recovery};
-use crate::pure::postgres::settings::quoted;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::postgres::recovery::{setting_in, without, without_recovery};
+use surus_pure::postgres::settings::quoted;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Configuration files to start with.
 #[derive(Clone, Debug, Default)]

@@ -22,12 +22,12 @@ use super::files::Files;
 use super::processes::blocking_in_turn;
 use super::refusal::{Refusal, refusal};
 use super::tls::{self, SslMode, keyword};
-use crate::host::keepalive;
-use crate::pure::postgres::connection_security::{
+use crate::keepalive;
+use surus_pure::postgres::connection_security::{
     negotiates_directly, refused_in_own_sessions, sslmode,
 };
-use crate::pure::postgres::postmaster_pid;
-use crate::pure::problem::{ResultExt, problem};
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::problem::{ResultExt, problem};
 
 /// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
@@ -199,8 +199,8 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::host::postgres::made_up::{fatal, listening};
-    use crate::pure::postgres::conninfo::parse_conninfo;
+    use crate::postgres::made_up::{fatal, listening};
+    use surus_pure::postgres::conninfo::parse_conninfo;
 
     /// Plays a server without TLS that asks for a cleartext password. Records what it receives.
     async fn ask_for_password(

@@ -6,10 +6,10 @@
 //! number before a server runs on the copy.
 use super::Server;
 use super::processes::blocking;
-use crate::host::rng::random_id;
-use crate::pure::cluster::state::CopyId;
-use crate::pure::postgres::history::Switch;
-use crate::pure::problem::Problem;
+use crate::rng::random_id;
+use surus_pure::cluster::state::CopyId;
+use surus_pure::postgres::history::Switch;
+use surus_pure::problem::Problem;
 
 const FILE: &str = "surus.copy";
 /// File with the same number in the state directory, by which this node knows the copy as its own.

@@ -7,10 +7,10 @@ use super::processes::{self, blocking, kill_all};
 use super::program::{Output, Program};
 use super::tls::keyword;
 use super::{Connection, Server, TOOL_TIMEOUT};
-use crate::pure::config::option::INITDB_FORBIDDEN;
-use crate::pure::config::{CustomMethod, Secret};
-use crate::pure::postgres::conninfo::conninfo;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::option::INITDB_FORBIDDEN;
+use surus_pure::config::{CustomMethod, Secret};
+use surus_pure::postgres::conninfo::conninfo;
+use surus_pure::problem::{Problem, problem};
 
 /// Environment variable that names one run of a method to all processes that it starts.
 const WORK: &str = "SURUS_WORK";

@@ -13,7 +13,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::Server;
 use super::inhabitants::real_path;
 use super::processes::{beside, blocking};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for taking the lock: a disk that hangs does not keep the node from voting.
 const LOCK_MAX: Duration = Duration::from_secs(5);

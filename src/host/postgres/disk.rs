@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::files::{Files, is_not_data};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Bytes in all files below `dir`; links to directories are followed where PostgreSQL has them:
 /// pg_wal and the tablespaces. Unreadable entries count as 0: there are at least so many. Blocks.
@@ -69,7 +69,7 @@ mod tests {
     use rustix::process::geteuid;
 
     use super::*;
-    use crate::host::postgres::account::Account;
+    use crate::postgres::account::Account;
 
     #[test]
     fn links_of_postgresql_are_followed_and_no_others() {

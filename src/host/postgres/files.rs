@@ -20,8 +20,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::Server;
 use super::account::Account;
 use super::rights::{Acting, is_roots};
-use crate::pure::problem::{Problem, ResultExt, problem};
 use readers::{Readers, holds_secret, mode_of};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Longest file that is read whole, in bytes: PostgreSQL's account can make one larger than the memory.
 const FILE_BYTES_MAX: u64 = 64 << 20;

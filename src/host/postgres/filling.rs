@@ -9,7 +9,7 @@ use super::inspect::COPIED;
 use super::ownership::outside;
 use super::processes::blocking;
 use super::removal::{STAGING, make_data_dir};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// A directory that is being filled: the data directory, or one inside it when the data directory
 /// holds only entries that do not count but that tools refuse.
@@ -180,8 +180,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::host::postgres::held::Hold;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::held::Hold;
+    use crate::postgres::made_up::Process;
 
     /// It writes on where its directory is now, and nothing lies in the old place. Promise P1.
     #[tokio::test]

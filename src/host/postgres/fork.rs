@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use super::Server;
 use super::processes::blocking;
-use crate::pure::node::torn_record::Fork;
-use crate::pure::postgres::history;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::wal;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::node::torn_record::Fork;
+use surus_pure::postgres::history;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
 const DRAFT: &str = "xlogtemp.surus";

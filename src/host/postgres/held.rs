@@ -19,8 +19,8 @@ use tokio::sync::watch;
 
 use super::inhabitants::{DirId, is_server, is_working};
 use super::processes::{blocking, identity, is_gone, parent};
-use crate::host::private;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::private;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Pause between two polls where the reactor reports nothing.
 const STEP: Duration = Duration::from_millis(20);

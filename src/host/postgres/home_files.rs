@@ -8,7 +8,7 @@ use super::Connection;
 use super::account::Account;
 use super::files::Files;
 use super::tls::keyword;
-use crate::pure::config::{Secret, is_loopback};
+use surus_pure::config::{Secret, is_loopback};
 
 /// libpq's keywords for files, with the variable that names one and its name below `~/.postgresql`.
 const TLS_FILES: [(&str, &str, &str); 4] = [

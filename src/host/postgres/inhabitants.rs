@@ -13,8 +13,8 @@ use std::{fs, io};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use super::processes::{looked, pids, read};
-use crate::pure::config::is_server_name;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::config::is_server_name;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The kernel appends this to the path of a directory that was removed.
 const DELETED: &str = " (deleted)";
@@ -171,7 +171,7 @@ fn working_directory(pid: i32) -> Result<Option<PathBuf>, Problem> {
 }
 
 /// The path without symbolic links, also where its last directories are absent.
-pub(in crate::host) fn real_path(path: &Path) -> Result<PathBuf, Problem> {
+pub(crate) fn real_path(path: &Path) -> Result<PathBuf, Problem> {
     match (fs::canonicalize(path), path.parent(), path.file_name()) {
         (Ok(real), ..) => Ok(real),
         (Err(error), ..) if error.kind() != io::ErrorKind::NotFound => {
@@ -194,9 +194,9 @@ mod tests {
     use std::process::Stdio;
 
     use super::*;
-    use crate::host::postgres::Server;
-    use crate::host::postgres::made_up::Process;
-    use crate::pure::config::SERVER_NAMES;
+    use crate::postgres::Server;
+    use crate::postgres::made_up::Process;
+    use surus_pure::config::SERVER_NAMES;
 
     #[test]
     fn only_a_server_for_clients_is_a_postmaster() {

@@ -6,11 +6,11 @@ use super::inhabitants::{DirId, Place};
 use super::processes::{beside, blocking};
 use super::program::quoted;
 use super::{Server, TOOL_TIMEOUT};
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::postgres::backup_label::{self, BackupLabel};
-use crate::pure::postgres::control::{self, Control};
-use crate::pure::postgres::postmaster_pid::{self, PostmasterPid};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::backup_label::{self, BackupLabel};
+use surus_pure::postgres::control::{self, Control};
+use surus_pure::postgres::postmaster_pid::{self, PostmasterPid};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Words of pg_controldata about a control file that PostgreSQL refuses to start with. It goes on to print what
 /// stands there, and ends well.

@@ -11,7 +11,7 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::process::Command;
 
 use super::account::Account;
-use crate::host::environment::clean_environment;
+use crate::environment::clean_environment;
 
 /// True where PostgreSQL could not begin one; false also where that cannot be told.
 pub async fn is_refused(run_as: Option<&Account>) -> bool {

@@ -2,8 +2,8 @@
 //!
 //! Source: what a start reads of slots (slot.c), prepared transactions (twophase.c) and subscriptions (origin.c).
 use super::Server;
-use crate::pure::postgres::version::{Feature, Version};
-use crate::pure::problem::Problem;
+use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::problem::Problem;
 
 /// How far each subscription has come: 16 bytes for each, between a word and a checksum of four.
 const ORIGINS: &str = "pg_logical/replorigin_checkpoint";

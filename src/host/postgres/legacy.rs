@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, open, openat, unlinkat};
 use super::Server;
 use super::inspect::{CLEARING, COPIED, STARTED};
 use super::processes::{beside, identity};
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Maximum size of a marker in bytes. The longest marker holds one path.
 const MARKER_BYTES_MAX: u64 = 8192;

@@ -46,7 +46,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::host::postgres::made_up::with_programs;
+    use crate::postgres::made_up::with_programs;
 
     /// A change of the configuration was refused for it.
     #[tokio::test]

@@ -18,7 +18,7 @@ use super::Server;
 use super::files::Files;
 use super::inhabitants::real_path;
 use super::ownership::{is_in_tablespace, outside, wal_in};
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// File in the state directory: in each line one of these words, and a path.
 const NOTE: &str = "locations";

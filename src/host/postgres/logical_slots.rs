@@ -15,13 +15,13 @@ use super::processes::blocking;
 use super::session::{Session, literal};
 use super::slots::drop_statement;
 use super::{Connection, TOOL_TIMEOUT};
-use crate::pure::cluster::slots::synchronization::Synchronization;
-use crate::pure::config::Decoding;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::slot_state::{self, SlotState};
-use crate::pure::postgres::version::Feature;
-use crate::pure::postgres::wal::file_name;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::cluster::slots::synchronization::Synchronization;
+use surus_pure::config::Decoding;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::slot_state::{self, SlotState};
+use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::wal::file_name;
+use surus_pure::problem::{Problem, ResultExt};
 
 const NAME: &str = "Surus slots";
 /// Begins the names of the files in the state directory, each with a slot's state in Base64.

@@ -6,7 +6,7 @@ use std::fs;
 
 use super::Server;
 use super::processes::beside;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
     /// Sets those of an earlier attempt aside, beside their places. Precondition: there is no cluster here. Blocks.

@@ -13,8 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::processes::kill_family;
 use super::{Connection, Server};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::wal::{HEAD_BYTES, file_name};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::{HEAD_BYTES, file_name};
 
 /// The output of `pg_controldata`, but for the state of the cluster.
 const CONTROL: &str = "Catalog version number: 202307071

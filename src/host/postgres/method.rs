@@ -1,7 +1,7 @@
 //! Command line of a configured replica method.
 use std::path::Path;
 
-use crate::pure::config::ReplicaMethod;
+use surus_pure::config::ReplicaMethod;
 
 /// Arguments about the cluster that every method gets, unless it has `no_params`.
 #[derive(Clone, Debug)]

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use crate::pure::config::{BinNames, Secret};
-use crate::pure::postgres::session_options::tool_options;
-use crate::pure::postgres::version::{MANAGED, Version};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::{BinNames, Secret};
+use surus_pure::postgres::session_options::tool_options;
+use surus_pure::postgres::version::{MANAGED, Version};
+use surus_pure::problem::{Problem, problem};
 
 pub mod account;
 mod alone;

@@ -11,10 +11,10 @@ use rustix::fs::statvfs;
 
 use super::session::Session;
 use super::{Connection, Server};
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::wal;
-use crate::pure::problem::Problem;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal;
+use surus_pure::problem::Problem;
 
 /// Size of a segment unless initdb was told another one.
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -114,7 +114,7 @@ fn is_segment(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::{Process, control_data, with_programs};
+    use crate::postgres::made_up::{Process, control_data, with_programs};
 
     /// The last checkpoint of these data is at 0/3000060, and recovery from it begins in the third segment.
     #[tokio::test]

@@ -10,7 +10,7 @@ use super::Server;
 use super::bootstrap_marker::BootstrapMarker;
 use super::files::{Files, is_absent};
 use super::inhabitants::{real_path, servers};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 impl Server {
     /// The control file by its inode and the time it was made, as PostgreSQL changes it in place; empty where there is

@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::Server;
 use super::processes::blocking;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Pause between two looks for a file that waits.
 const STEP: Duration = Duration::from_millis(20);
@@ -175,7 +175,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::made_up::Process;
 
     /// PostgreSQL archived its own in place of the kept one, which was removed for that. Promise P4.
     #[test]

@@ -12,7 +12,7 @@ use super::Server;
 use super::create::option_name;
 use super::processes::blocking;
 use super::removal::remove;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The one link that stays through a rewind, and that pg_basebackup makes itself.
 const WAL: &str = "pg_wal";

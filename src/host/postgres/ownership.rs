@@ -6,8 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::files::Files;
-use crate::pure::postgres::wal;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the file in pg_wal by which the disk is tried.
 pub const DISK_PROBE: &str = "surus.disk";

@@ -9,7 +9,7 @@ use super::Server;
 use super::account::Account;
 use super::files::Files;
 use super::processes::blocking;
-use crate::pure::problem::Problem;
+use surus_pure::problem::Problem;
 
 /// Longest wait for another daemon that writes the same passfile.
 const TURN_MAX: Duration = Duration::from_secs(1);
@@ -134,7 +134,7 @@ fn without(present: &str, taken: &str) -> String {
 
 /// The passfile with the new lines. One for another server or user begins to count at once: it stands before the first
 /// line that fits both, as `*:*:*:*:…` does. All others keep their places: of the lines that fit libpq takes the first.
-pub(in crate::host) fn merge(present: &str, new: &str) -> String {
+pub(crate) fn merge(present: &str, new: &str) -> String {
     let mut text = renewed(present, new);
     for line in new.lines().filter(|line| !line.trim().is_empty()) {
         if !text.lines().any(|other| other == line) {

@@ -13,8 +13,8 @@ use std::{fs, io};
 use rustix::process::{Pid, Signal};
 use tokio::sync::Mutex;
 
-use crate::host::rng::random_id;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::rng::random_id;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Environment variable that names the state directory whose daemon started a process.
 pub const MARK: &str = "SURUS_OPERATION";

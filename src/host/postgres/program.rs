@@ -21,11 +21,11 @@ use tokio::process::Command;
 
 use super::account::Account;
 use super::processes;
-use crate::host::environment::{clean_environment, without_other_logins};
-use crate::host::secrets;
-use crate::pure::config::command_words;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::environment::{clean_environment, without_other_logins};
+use crate::secrets;
 use group::{Group, watch};
+use surus_pure::config::command_words;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use output::{OnLine, Output, Stream, TAIL_LINES, quoted};
 

@@ -11,9 +11,9 @@ use super::processes::{blocking, handles_hangup};
 use super::refusal::Refusal;
 use super::session::{Session, literal};
 use super::timelines::skip;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Pause between two polls of a server that leaves recovery.
 const STEP: Duration = Duration::from_millis(10);

@@ -8,9 +8,9 @@ use tokio_postgres::SimpleQueryRow;
 use super::Connection;
 use super::refusal::Refusal;
 use super::session::Session;
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 /// One statement for PostgreSQL 13 to 18. Functions that recovery forbids stand behind a CASE. Once
 /// nothing streams, the control file may be a timeline behind the WAL that was received and
@@ -276,7 +276,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::postgres::made_up::refusing;
+    use crate::postgres::made_up::refusing;
 
     /// Older versions lack some columns, and other roles than a superuser get nulls.
     #[test]

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::Server;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 /// Pause between two looks.
 const STEP: Duration = Duration::from_millis(10);
@@ -77,7 +77,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
-    use crate::host::postgres::made_up::{Process, answering};
+    use crate::postgres::made_up::{Process, answering};
 
     /// Until PostgreSQL has read its files it may stream from the old leader again, and confirm commits that the next
     /// one lacks. Promise P2.

@@ -1,5 +1,5 @@
 //! Reasons for which a session could not be opened or used.
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 use tokio_postgres::error::SqlState;
 
 /// Stands before the code of an error in its text.
@@ -95,7 +95,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::host::postgres::made_up::fatal;
+    use crate::postgres::made_up::fatal;
 
     /// It would be shown as one that serves clients and only refuses our login.
     #[tokio::test]

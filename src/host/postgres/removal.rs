@@ -14,7 +14,7 @@ use super::account::Account;
 use super::files::Files;
 use super::inspect::CLEARING;
 use super::ownership::outside;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Directory of a copy inside a data directory that is empty, but not for the tools; a dot-name, so
 /// that it does not count as content.
@@ -166,7 +166,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::made_up::Process;
 
     #[tokio::test]
     async fn a_cluster_and_the_copy_inside_go_once_no_process_uses_them() {

@@ -11,11 +11,11 @@ use super::processes::blocking;
 use super::program::{Output, Stream};
 use super::removal::{STAGING, make_data_dir};
 use super::{Server, TOOL_TIMEOUT};
-use crate::pure::config::option::BASEBACKUP_FORBIDDEN;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::progress;
-use crate::pure::postgres::version::Feature;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::option::BASEBACKUP_FORBIDDEN;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::progress;
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, problem};
 
 /// Time for which a copy is looked at again that cannot be looked at.
 const LOOK_MAX: Duration = Duration::from_secs(60);
@@ -339,7 +339,7 @@ impl Server {
     }
 }
 
-pub(in crate::host) fn long_options(help: &str) -> BTreeSet<String> {
+pub(crate) fn long_options(help: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
     help.split_whitespace()
         .filter_map(|word| word.strip_prefix("--"))

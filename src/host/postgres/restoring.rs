@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use super::Server;
 use super::processes::{blocking, parent, pids, read, start_ticks};
-use crate::pure::cluster::promotion::has_begun;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::promotion::has_begun;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 /// Pause between two polls.
 const STEP: Duration = Duration::from_millis(500);
@@ -185,7 +185,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
-    use crate::host::postgres::made_up::{Process, control_data, with_programs};
+    use crate::postgres::made_up::{Process, control_data, with_programs};
 
     #[test]
     fn a_segment_that_is_being_fetched_is_not_missing() {

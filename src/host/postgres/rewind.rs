@@ -9,10 +9,10 @@ use super::program::Program;
 use super::replica::Remote;
 use super::restoring::Run;
 use super::{Server, TOOL_TIMEOUT};
-use crate::pure::config::option::REWIND_FORBIDDEN;
-use crate::pure::postgres::session_options::{NO_IDLE_TIMEOUT, tool_options};
-use crate::pure::postgres::version::Feature;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::option::REWIND_FORBIDDEN;
+use surus_pure::postgres::session_options::{NO_IDLE_TIMEOUT, tool_options};
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, problem};
 
 /// Part of the line that pg_rewind prints just before it changes the first file.
 const FIRST_CHANGE: &str = "need to copy";
@@ -183,7 +183,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::host::postgres::made_up::{Process, control_data, with_programs};
+    use crate::postgres::made_up::{Process, control_data, with_programs};
 
     #[tokio::test]
     async fn options_that_are_ours_or_unknown_are_refused() {

@@ -13,7 +13,7 @@ use super::Server;
 use super::files::is_absent;
 use super::processes::blocking;
 use super::session::Session;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Allocation unit of the common file systems, in bytes.
 const BLOCK_BYTES: u64 = 4096;

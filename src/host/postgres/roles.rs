@@ -3,8 +3,8 @@ use postgres_protocol::password;
 
 use super::Server;
 use super::session::{Session, identifier, literal};
-use crate::pure::config::Secret;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::config::Secret;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// A role as it is to be.
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ fn statement(verb: &str, role: &Role, md5: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::answering;
+    use crate::postgres::made_up::answering;
 
     /// PostgreSQL logs a statement that fails, with the verifier in it.
     /// Spec: QC-24.

@@ -12,7 +12,7 @@ use super::disk::bytes_in;
 use super::processes::blocking;
 use super::session::Session;
 use super::{Connection, Server};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Free bytes required besides a copy's own size, or alone where that is unknown: WAL is written
 /// while a copy or a rewind runs.
@@ -193,7 +193,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
-    use crate::host::postgres::made_up::listening;
+    use crate::postgres::made_up::listening;
 
     /// The limit of other sessions ends before a large source has looked at all its files.
     #[tokio::test]

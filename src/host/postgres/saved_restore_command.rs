@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use super::Server;
 use super::processes::blocking;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::problem::Problem;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
 
 const NAME: &str = "restore_command";
 

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use super::Server;
 use super::processes;
 use super::program::{TAIL_LINES, quoted};
-use crate::pure::problem::{Problem, ResultExt};
 use lines::{is_fatal, told};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// A longer log is put away; one older log is kept.
 const LOG_BYTES_MAX: u64 = 16 << 20;

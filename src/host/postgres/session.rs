@@ -6,10 +6,10 @@ use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 
 use super::refusal::{Refusal, told};
 use super::{Connection, connect};
-use crate::pure::postgres::session_options::{
+use surus_pure::postgres::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
 };
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 /// Limit for a connection attempt, authentication included.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -244,7 +244,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::host::postgres::made_up::{answering, fatal, listening};
+    use crate::postgres::made_up::{answering, fatal, listening};
 
     /// Such a trigger that writes made every standby inaccessible: none of them could lead.
     #[tokio::test]

@@ -11,7 +11,7 @@ use super::others::is_cluster;
 use super::ownership::{Outside, outside};
 use super::processes::blocking;
 use super::room::is_suffix;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, problem};
 
 impl Server {
     /// Fails if replacing the data directory would damage another cluster or file system.
@@ -103,8 +103,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::host::postgres::made_up::{control_data, with_programs};
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::postgres::made_up::{control_data, with_programs};
+    use surus_pure::postgres::lsn::Lsn;
 
     const SEGMENT: &str = "000000010000000000000001";
     const TABLE: &str = "PG_15_202209061/1";

@@ -14,8 +14,8 @@ use super::Server;
 use super::held::Hold;
 use super::processes::{blocking, read};
 use super::session::Session;
-use crate::pure::problem::Problem;
 use behind::{BEHIND, Behind, REPLICA_MAX};
+use surus_pure::problem::Problem;
 
 /// Pause between two polls.
 const STEP: Duration = Duration::from_millis(300);

@@ -2,9 +2,9 @@
 //! nobody needs them.
 use super::Server;
 use super::session::{Session, literal};
-use crate::pure::cluster::slots::Step;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use surus_pure::cluster::slots::Step;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 /// Outcome of a request for slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

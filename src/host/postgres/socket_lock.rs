@@ -9,9 +9,9 @@ use rustix::process::{Pid, test_kill_process};
 use super::Server;
 use super::conf_files::ConfFiles;
 use super::inhabitants::is_server;
-use crate::pure::postgres::postmaster_pid;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::problem::Problem;
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
 
 /// Default directories of the socket: PostgreSQL's own and Debian's.
 const DEFAULT_DIRS: &str = "/tmp, /var/run/postgresql";
@@ -75,8 +75,8 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::Connection;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::Connection;
+    use crate::postgres::made_up::Process;
 
     /// PostgreSQL itself judges every other lock.
     #[test]

@@ -20,11 +20,11 @@ use super::processes::{self, blocking};
 use super::refusal::Refusal;
 use super::server_log::COLLECTED;
 use super::session::Session;
-use crate::host::environment::{clean_environment, without_other_logins};
-use crate::pure::postgres::postmaster_pid::Status;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::postgres::settings::directories;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::environment::{clean_environment, without_other_logins};
+use surus_pure::postgres::postmaster_pid::Status;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::settings::directories;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The state in which a start counts as done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

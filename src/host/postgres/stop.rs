@@ -11,11 +11,11 @@ use super::inhabitants::is_server;
 use super::inspect::{Presence, is_there};
 use super::processes::{self, blocking};
 use super::program::Program;
-use crate::pure::operation::StopMode;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::wal::archive_words;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::operation::StopMode;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::archive_words;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// State of a stopped cluster by its control file; all defaults where that cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

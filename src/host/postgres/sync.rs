@@ -3,8 +3,8 @@ use std::time::{Duration, Instant};
 
 use super::Server;
 use super::session::Session;
-use crate::pure::cluster::sync::waits_for_nobody;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::sync::waits_for_nobody;
+use surus_pure::problem::{Problem, problem};
 
 /// Pause between two polls whether the commit waits.
 const STEP: Duration = Duration::from_millis(5);

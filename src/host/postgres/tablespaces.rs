@@ -9,8 +9,8 @@ use super::inhabitants::real_path;
 use super::ownership::Outside;
 use super::removal::remove;
 use super::session::Session;
-use crate::host::postgres::Connection;
-use crate::pure::problem::Problem;
+use crate::postgres::Connection;
+use surus_pure::problem::Problem;
 
 /// File in the state directory: for each directory a line with the names that the copy makes there.
 const NOTE: &str = "copied-tablespaces";

@@ -14,11 +14,11 @@ use super::Server;
 use super::files::Files;
 use super::own_archiver::ArchiveState;
 use super::processes::blocking;
-use crate::pure::postgres::backup_label::BackupLabel;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::history::{self, Left, Lineage, NO_WAY, before, divergence, is_no_way};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::postgres::backup_label::BackupLabel;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::history::{self, Left, Lineage, NO_WAY, before, divergence, is_no_way};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
 
 /// Numbers below the leader's that are offered to the archive after a promotion, at most.
 const NUMBERS_MAX: usize = 64;

@@ -12,8 +12,6 @@ mod revoked;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::pure::postgres::connection_security;
-use crate::pure::problem::{Problem, ResultExt, problem};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature_with_raw_key};
@@ -25,8 +23,10 @@ use rustls::pki_types::{
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
+use surus_pure::postgres::connection_security;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub(in crate::host) use certificate::{ends_at, fingerprint, in_time};
+pub(crate) use certificate::{ends_at, fingerprint, in_time};
 use certificate::{has_name, parsed};
 
 /// libpq's `sslmode`.

@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use super::Server;
 use super::processes::blocking;
 use super::tls::ends_at;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// The settings that name such files.
 const SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
@@ -132,8 +132,8 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     use super::*;
-    use crate::host::postgres::made_up::with_programs;
-    use crate::host::postgres::replica::{Call, Remote};
+    use crate::postgres::made_up::with_programs;
+    use crate::postgres::replica::{Call, Remote};
 
     /// A server whose certificate is `server.crt`, with this key.
     fn server(dir: &Path, key: &str) -> Server {

@@ -20,8 +20,8 @@ use super::processes::{self, blocking};
 use super::program::Program;
 use super::removal::make_data_dir;
 use super::timelines::Archiving;
-use crate::pure::postgres::wal;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Limit for one run of archive_command, within the whole time.
 const ONE_MAX: Duration = Duration::from_secs(30);

@@ -11,10 +11,10 @@ use super::Server;
 use super::program::{Program, quoted};
 use super::replica::Remote;
 use super::session::identifier;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::postgres::history::{self, Divergence, Left, Lineage, Switch, divergence};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::history::{self, Divergence, Left, Lineage, Switch, divergence};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
 
 /// SQLSTATEs: words may be in any language, codes are the same in all.
 const OBJECT_IN_USE: &str = "55006";
@@ -180,7 +180,7 @@ pub struct Probe {
 }
 
 /// Parses the answers to the questions of [`Server::probe`], one a line.
-pub(in crate::host) fn probed(answer: &str) -> Result<Probe, Problem> {
+pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
     let mut lines = answer.lines().map(str::trim).filter(|line| !line.is_empty());
     let lineage = identified(lines.next().unwrap_or_default())?;
     let version = lines.next().and_then(|text| text.parse().ok());
@@ -206,7 +206,7 @@ fn identified(answer: &str) -> Result<Lineage, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::{control_data, with_programs};
+    use crate::postgres::made_up::{control_data, with_programs};
 
     /// It is in use where the server says so; without an answer that is unknown.
     #[tokio::test]

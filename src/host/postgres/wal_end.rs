@@ -9,9 +9,9 @@ use std::time::Duration;
 use super::processes::blocking;
 use super::program::{Program, quoted};
 use super::{Server, TOOL_TIMEOUT};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::wal::{self, HEAD_BYTES, Segment};
-use crate::pure::problem::{Problem, problem};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
+use surus_pure::problem::{Problem, problem};
 
 /// Part of pg_waldump's answer where nothing was written behind a position.
 const NOTHING_FOLLOWS: &str = "could not find a valid record";
@@ -149,7 +149,7 @@ fn head(path: &Path) -> io::Result<[u8; HEAD_BYTES]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::made_up::with_programs;
+    use crate::postgres::made_up::with_programs;
 
     /// By their number a person decides whether the data of a former leader may go.
     #[tokio::test]

@@ -14,10 +14,10 @@ use super::hosts::member_hosts;
 use super::reply::Reply;
 use super::socket::{self, Local};
 use super::{Certified, Encrypted, browser, current};
-use crate::host::request::Handle;
-use crate::pure::config::network::Network;
-use crate::pure::config::{RestApi, RestRole, VerifyClient};
-use crate::pure::patroni::basic_auth::{self, Refusal};
+use crate::request::Handle;
+use surus_pure::config::network::Network;
+use surus_pure::config::{RestApi, RestRole, VerifyClient};
+use surus_pure::patroni::basic_auth::{self, Refusal};
 
 const FROM_AFAR: &str = "without restapi.authentication changes are taken from this host and the \
     members alone, and through no proxy; set it, or restapi.allowlist";
@@ -235,7 +235,7 @@ async fn allowed(client: Option<IpAddr>, entries: &[String]) -> bool {
 }
 
 /// True when the address or network `entry` contains the client; `None` when it is a host name.
-pub(in crate::host) fn network_contains(entry: &str, client: IpAddr) -> Option<bool> {
+pub(crate) fn network_contains(entry: &str, client: IpAddr) -> Option<bool> {
     Network::parse(entry).map(|network| network.contains(client))
 }
 

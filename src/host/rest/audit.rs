@@ -8,13 +8,13 @@ use tokio::sync::oneshot;
 use super::refused::Refused;
 use super::reply::Reply;
 use super::{access, changed, segment, snapshot};
-use crate::host::clock;
-use crate::host::panics::contain;
-use crate::host::request::{Handle, Request};
-use crate::host::rng::random_id;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::events::{Event, Operator};
-use crate::pure::patroni::events;
+use crate::clock;
+use crate::panics::contain;
+use crate::request::{Handle, Request};
+use crate::rng::random_id;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::events::{Event, Operator};
+use surus_pure::patroni::events;
 
 /// The part of a request's body that changes something, as its handler read it.
 pub struct Asked(pub Map<String, Value>);

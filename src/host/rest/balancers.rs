@@ -107,8 +107,8 @@ mod tests {
     use actix_web::test::TestRequest;
 
     use super::*;
-    use crate::host::request::Handle;
-    use crate::host::rest::answer;
+    use crate::request::Handle;
+    use crate::rest::answer;
 
     fn shown(balancers: &Balancers, at: Instant) -> Option<Vec<String>> {
         let rows = balancers.shown_at(at);

@@ -9,7 +9,7 @@ use actix_web::http::header::{CONTENT_TYPE, HOST, ORIGIN};
 use super::current;
 use super::hosts::member_hosts;
 use super::reply::Reply;
-use crate::host::request::Handle;
+use crate::request::Handle;
 
 const UNKNOWN_NAME: &str =
     "this node is not known by that name; use the name of restapi.connect_address";

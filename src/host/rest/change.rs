@@ -12,16 +12,16 @@ use super::check_config::delegate;
 use super::read::parameters;
 use super::reply::Reply;
 use super::snapshot;
-use crate::host::clock;
-use crate::host::request::{Handle, Request, propose_wait_ms};
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::merge::difference;
-use crate::pure::config::RestRole;
-use crate::pure::config::redact::redacted;
-use crate::pure::operation::ReinitOptions;
-use crate::pure::patroni::{Answer, dynamic, logins, pause, reinit, restart, rights, standby};
-use crate::pure::problem::{Problem, problem};
-use crate::pure::view::View;
+use crate::clock;
+use crate::request::{Handle, Request, propose_wait_ms};
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::merge::difference;
+use surus_pure::config::RestRole;
+use surus_pure::config::redact::redacted;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::{Answer, dynamic, logins, pause, reinit, restart, rights, standby};
+use surus_pure::problem::{Problem, problem};
+use surus_pure::view::View;
 
 /// Longest wait for this node's own view to follow a change.
 const SHOWN_MAX: Duration = Duration::from_millis(500);
@@ -298,7 +298,7 @@ pub async fn delete_reinitialize(handle: &Handle) -> Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Dynamic;
+    use surus_pure::config::Dynamic;
 
     /// Spec: PR-10.
     #[test]

@@ -6,12 +6,12 @@ use serde_json::Value;
 
 use super::reply::Reply;
 use super::{current, snapshot};
-use crate::host::postgres::processes::blocking;
-use crate::host::request::Handle;
-use crate::host::rest_client::{Client, base};
-use crate::pure::config::Config;
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::postgres::entries::{Effect, effect_of};
+use crate::postgres::processes::blocking;
+use crate::request::Handle;
+use crate::rest_client::{Client, base};
+use surus_pure::config::Config;
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::postgres::entries::{Effect, effect_of};
 
 /// The time limit for one member's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(8);

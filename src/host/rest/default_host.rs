@@ -39,7 +39,7 @@ struct Requests {
 impl Requests {
     fn push(&mut self, bytes: &[u8]) {
         #[cfg(test)]
-        crate::host::panics::tests::inject(bytes, "read");
+        crate::panics::tests::inject(bytes, "read");
         self.unread.extend_from_slice(bytes);
         if self.passes_through {
             return;

@@ -26,10 +26,10 @@ use super::rate::Rates;
 use super::refused::Refused;
 use super::tls::{self, Stream, Tls};
 use super::{access, current, dispatch, socket};
-use crate::host::descriptors;
-use crate::host::panics::{catch, contain};
-use crate::host::postgres::tls::fingerprint;
-use crate::host::request::Handle;
+use crate::descriptors;
+use crate::panics::{catch, contain};
+use crate::postgres::tls::fingerprint;
+use crate::request::Handle;
 
 /// Limit for a client to end its side of a connection that is over.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -201,8 +201,8 @@ mod tests {
     use tokio_rustls::TlsConnector;
 
     use super::*;
-    use crate::host::postgres::tls::{SslMode, client};
-    use crate::host::rest::guesses::DELAY;
+    use crate::postgres::tls::{SslMode, client};
+    use crate::rest::guesses::DELAY;
 
     /// That of a node with a password, which other hosts may send by TLS alone.
     fn door(data_dir: &Path) -> Door {

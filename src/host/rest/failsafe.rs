@@ -3,8 +3,8 @@ use super::body::Body;
 use super::change::ask;
 use super::reply::Reply;
 use super::snapshot;
-use crate::host::request::{Handle, Request};
-use crate::pure::patroni::failsafe;
+use crate::request::{Handle, Request};
+use surus_pure::patroni::failsafe;
 
 /// Promises to lead nowhere while the leader that asks goes on, or gives the reason for a refusal.
 pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {

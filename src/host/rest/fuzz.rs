@@ -10,9 +10,9 @@ use tokio::sync::watch;
 
 use super::tls::Tls;
 use super::{current, door};
-use crate::host::panics;
-use crate::host::request::Handle;
-use crate::pure::view::View;
+use crate::panics;
+use crate::request::Handle;
+use surus_pure::view::View;
 
 /// Starts a run in the input: `REPEAT, n, byte` stands for 2^n copies of `byte`. Fuzzers produce a
 /// few kilobytes, but the limits of the HTTP parser are at 64 and 128 KiB.
@@ -86,7 +86,7 @@ fn exchange(request: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::panics::tests::with_hook;
+    use crate::panics::tests::with_hook;
 
     #[test]
     fn target_fails_on_contained_panic() {

@@ -1,7 +1,7 @@
 //! The hosts that the members name for their REST interfaces.
 use super::snapshot;
-use crate::host::request::Handle;
-use crate::pure::config::HostPort;
+use crate::request::Handle;
+use surus_pure::config::HostPort;
 
 /// Hosts of the members' REST addresses.
 pub(super) fn member_hosts(handle: &Handle) -> Vec<String> {

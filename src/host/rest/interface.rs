@@ -9,10 +9,10 @@ use actix_web::dev::{Server, ServerHandle};
 
 use super::tls::Tls;
 use super::{current, serve_at};
-use crate::host::postgres::processes::blocking;
-use crate::host::request::Handle;
-use crate::pure::config::{Config, HostPort};
-use crate::pure::problem::Problem;
+use crate::postgres::processes::blocking;
+use crate::request::Handle;
+use surus_pure::config::{Config, HostPort};
+use surus_pure::problem::Problem;
 
 /// Time for the reply to the request that caused the move.
 const ANSWER_MAX: Duration = Duration::from_millis(200);
@@ -118,7 +118,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::host::rest::socket::NAME;
+    use crate::rest::socket::NAME;
 
     fn handle() -> Handle {
         let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";

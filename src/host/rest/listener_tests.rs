@@ -11,9 +11,9 @@ use tokio_rustls::TlsConnector;
 
 use super::tls::Tls;
 use super::{current, door, socket};
-use crate::host::panics::tests::with_hook;
-use crate::host::postgres::tls::{SslMode, client};
-use crate::host::request::Handle;
+use crate::panics::tests::with_hook;
+use crate::postgres::tls::{SslMode, client};
+use crate::request::Handle;
 
 #[derive(Clone, Copy, Debug)]
 enum Transport {

@@ -11,12 +11,12 @@ use super::body::Body;
 use super::change::{STOPPING, ask, propose};
 use super::reply::Reply;
 use super::snapshot;
-use crate::host::request::{Handle, Request};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::patroni::members::{self, Removal};
-use crate::pure::patroni::{arbiter, upgrade};
-use crate::pure::view::View;
+use crate::request::{Handle, Request};
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::patroni::members::{self, Removal};
+use surus_pure::patroni::{arbiter, upgrade};
+use surus_pure::view::View;
 
 /// Limit for the arbiter to carry out an order: it checks every few hundred milliseconds, and
 /// another change may be under way.

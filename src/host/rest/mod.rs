@@ -45,11 +45,11 @@ use self::door::{Certified, Encrypted};
 pub use self::interface::Interface;
 use self::reply::{Reply, render};
 use self::tls::Tls;
-use crate::host::request::Handle;
-use crate::host::{clock, listen};
-use crate::pure::config::{HostPort, RestRole};
-use crate::pure::patroni::rights;
-use crate::pure::patroni::snapshot::Snapshot;
+use crate::request::Handle;
+use crate::{clock, listen};
+use surus_pure::config::{HostPort, RestRole};
+use surus_pure::patroni::rights;
+use surus_pure::patroni::snapshot::Snapshot;
 
 /// Backlog of connections that are not accepted yet.
 const BACKLOG: i32 = 1024;
@@ -81,7 +81,7 @@ fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Serv
     door::serve((opened, local), tls, handle).map_err(told)
 }
 
-fn current(handle: &Handle) -> Arc<crate::pure::config::Config> {
+fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
     let guard = handle.config.read().unwrap_or_else(|poisoned| poisoned.into_inner());
     guard.clone()
 }
@@ -192,9 +192,9 @@ async fn changed(
     handle: &Handle,
     role: RestRole,
 ) -> Reply {
-    use crate::pure::patroni::switchover::Action;
+    use surus_pure::patroni::switchover::Action;
     #[cfg(test)]
-    crate::host::panics::tests::inject(request.path().as_bytes(), "change");
+    crate::panics::tests::inject(request.path().as_bytes(), "change");
     let (body, segment) = (Body { request, payload }, segment(request.path()));
     if let Err(answer) = rights::may(role, request.method().as_str(), segment) {
         return answer.into();

@@ -34,11 +34,11 @@ use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::time::{Time, Validity};
 use x509_cert::{Certificate, TbsCertificate, Version};
 
-use crate::host::postgres::tls::{fingerprint, in_time};
-use crate::host::rng::random_id;
-use crate::host::{clock, private};
-use crate::pure::config::Config;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::postgres::tls::{fingerprint, in_time};
+use crate::rng::random_id;
+use crate::{clock, private};
+use surus_pure::config::Config;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The file in `raft.data_dir` with the certificate and its key.
 const NAME: &str = "rest.pem";

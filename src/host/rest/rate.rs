@@ -14,8 +14,8 @@ use actix_web::{HttpRequest, web};
 use super::limit::network_of;
 use super::reply::Reply;
 use super::{access, segment};
-use crate::host::request::Handle;
-use crate::pure::patroni::rights::depends_on_login;
+use crate::request::Handle;
+use surus_pure::patroni::rights::depends_on_login;
 
 /// Limit for one address, or for one network of IPv6: of health checks, and of all else.
 const MAX: u32 = 100;

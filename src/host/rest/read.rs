@@ -8,16 +8,16 @@ use tokio::time::timeout;
 
 use super::reply::Reply;
 use super::{guesses, snapshot};
-use crate::host::clock;
-use crate::host::request::{Handle, Request};
-use crate::pure::config::redact::redacted;
-use crate::pure::consensus::saved::Saved;
-use crate::pure::flow::replica_build::ReplicaBuild;
-use crate::pure::machine::Flow;
-use crate::pure::patroni::{
+use crate::clock;
+use crate::request::{Handle, Request};
+use surus_pure::config::redact::redacted;
+use surus_pure::consensus::saved::Saved;
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::machine::Flow;
+use surus_pure::patroni::{
     cluster, dynamic, events, health, keys, members, metrics, output, probe, status, tokens,
 };
-use crate::pure::{doctor, dump};
+use surus_pure::{doctor, dump};
 
 /// Time that `/dump` waits for the node before it answers from the views published last.
 const DUMP_WAIT: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ static HOST_LOOKS: Semaphore = Semaphore::const_new(4);
 const KEY_WAIT: Duration = Duration::from_secs(1);
 static SNAPSHOT_KEYS: Semaphore = Semaphore::const_new(4);
 
-pub(in crate::host) fn parameters(query: &str) -> Vec<(String, String)> {
+pub(crate) fn parameters(query: &str) -> Vec<(String, String)> {
     Query::<Vec<(String, String)>>::from_query(query).map(Query::into_inner).unwrap_or_default()
 }
 
@@ -148,7 +148,7 @@ fn key(handle: &Handle, path: &str) -> Reply {
 
 /// State of this node's replica build: progress, and the machine that runs it with its last
 /// attempts.
-fn replica_build(snapshot: &crate::pure::patroni::snapshot::Snapshot) -> Value {
+fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
     snapshot.shown(

@@ -3,10 +3,10 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::host::log::{self, Queue};
-use crate::pure::cluster::events::Event;
-use crate::pure::config::Config;
-use crate::pure::patroni::{events, json};
+use crate::log::{self, Queue};
+use surus_pure::cluster::events::Event;
+use surus_pure::config::Config;
+use surus_pure::patroni::{events, json};
 
 const NAME: &str = "audit.jsonl";
 /// Longest file; one of before is kept beside it.

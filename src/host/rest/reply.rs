@@ -6,9 +6,9 @@ use actix_web::http::header::{
 use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
-use crate::pure::config::RestApi;
-use crate::pure::patroni::json::dumps;
-use crate::pure::patroni::{Answer, PATRONI_VERSION};
+use surus_pure::config::RestApi;
+use surus_pure::patroni::json::dumps;
+use surus_pure::patroni::{Answer, PATRONI_VERSION};
 
 /// A reply before the configured headers are added.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use rustix::net::{
     AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, listen, socket_with,
 };
 
-use crate::pure::config::Config;
+use surus_pure::config::Config;
 
 /// Name of the socket in `raft.data_dir`.
 pub const NAME: &str = "ctl.sock";

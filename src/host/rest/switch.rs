@@ -8,13 +8,13 @@ use super::body::Body;
 use super::change::propose;
 use super::reply::Reply;
 use super::snapshot;
-use crate::host::clock;
-use crate::host::request::Handle;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::config::POLL_MS_MAX;
-use crate::pure::patroni::Answer;
-use crate::pure::patroni::switchover::{self, Accepted, Action};
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::request::Handle;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::patroni::Answer;
+use surus_pure::patroni::switchover::{self, Accepted, Action};
+use surus_pure::problem::Problem;
 
 /// Time after which a request that no view shows counts as done: views may follow the log a moment
 /// later.
@@ -122,8 +122,8 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::pure::cluster::state::{Lease, Member, Purpose};
-    use crate::pure::view::View;
+    use surus_pure::cluster::state::{Lease, Member, Purpose};
+    use surus_pure::view::View;
 
     /// A client that was told of a change of leader by one node asks the next one, which has not heard of it yet.
     #[tokio::test]

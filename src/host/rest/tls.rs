@@ -24,10 +24,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::clients::Clients;
 use super::own_certificate::OwnCertificate;
-use crate::host::key_pair::Files;
-use crate::host::postgres::tls::{certificates, ends_at};
-use crate::pure::config::{Config, ServerTls, VerifyClient};
-use crate::pure::problem::{Problem, ResultExt};
+use crate::key_pair::Files;
+use crate::postgres::tls::{certificates, ends_at};
+use surus_pure::config::{Config, ServerTls, VerifyClient};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Limit for a client's part in a handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(3);

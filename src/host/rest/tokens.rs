@@ -3,10 +3,10 @@ use super::body::Body;
 use super::change::propose;
 use super::reply::Reply;
 use super::snapshot;
-use crate::host::clock;
-use crate::host::request::Handle;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::patroni::tokens;
+use crate::clock;
+use crate::request::Handle;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::patroni::tokens;
 
 /// Puts a token into the log; the reply names the members, for the part of the token that is printed.
 pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {

@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::doors::{base, member_doors, of_own_cluster, stays_here};
 use super::{Client, listens, parse};
-use crate::host::dump;
-use crate::pure::problem::{Problem, problem};
+use crate::dump;
+use surus_pure::problem::{Problem, problem};
 
 impl Client {
     /// Notes the certificates that the member at `door` tells. Where others could have changed its answer, they count

@@ -3,9 +3,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 
 use serde_json::Value;
 
-use crate::host::member::scheme;
-use crate::pure::config::{Config, HostPort, REST_PORT};
-use crate::pure::problem::{Problem, problem};
+use crate::member::scheme;
+use surus_pure::config::{Config, HostPort, REST_PORT};
+use surus_pure::problem::{Problem, problem};
 
 pub(super) fn member_doors(members: &Value) -> Vec<String> {
     let Some(members) = members.as_object() else {

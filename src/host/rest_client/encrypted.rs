@@ -15,10 +15,10 @@ use ureq::unversioned::transport::{
 };
 
 use super::pins::Pins;
-use crate::host::key_pair::Files;
-use crate::host::postgres::tls::{self, SslMode};
-use crate::pure::config::ClientTls;
-use crate::pure::problem::Problem;
+use crate::key_pair::Files;
+use crate::postgres::tls::{self, SslMode};
+use surus_pure::config::ClientTls;
+use surus_pure::problem::Problem;
 
 /// Limit for a member's part in a handshake. That for connecting finds hosts that are gone, and is too short for
 /// busy ones.

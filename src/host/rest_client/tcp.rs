@@ -10,8 +10,8 @@ use ureq::Error;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, Either, Transport};
 
 use super::stream::Connected;
-use crate::host::keepalive;
-use crate::pure::keepalive::CONNECT_TIMEOUT;
+use crate::keepalive;
+use surus_pure::keepalive::CONNECT_TIMEOUT;
 
 /// Connects by TCP unless an earlier connector has already connected.
 #[derive(Debug)]

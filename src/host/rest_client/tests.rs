@@ -6,7 +6,7 @@ use std::thread;
 use serde_json::json;
 
 use super::*;
-use crate::pure::config::load;
+use surus_pure::config::load;
 
 #[test]
 fn an_error_page_is_its_sentence() {

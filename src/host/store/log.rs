@@ -16,8 +16,8 @@ use serde_json::Value;
 use sled::{Batch, Tree};
 
 use super::{Identity, Loaded, LogEntry, LogStore, LogWrite, PrivateKey};
-use crate::host::durable::{Database, damaged, record, with_copy};
-use crate::pure::problem::{Problem, problem};
+use crate::durable::{Database, damaged, record, with_copy};
+use surus_pure::problem::{Problem, problem};
 
 const HARD_STATE: &[u8] = b"h";
 const SNAPSHOT: &[u8] = b"s";

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
 use super::*;
-use crate::pure::consensus::lease::MARGIN_MS;
+use surus_pure::consensus::lease::MARGIN_MS;
 
 fn required(device: PathBuf) -> config::Watchdog {
     let (mode, driver) = (String::from("required"), String::from("default"));

@@ -4,7 +4,7 @@ use super::command::Outcome;
 use super::node_key::NodeKey;
 use super::state::{ClusterState, Member};
 use super::tokens::{IssuedToken, TokenRole, usable};
-use crate::pure::problem::Problem;
+use crate::problem::Problem;
 
 /// Tokens that are remembered, to refuse one with the reason.
 const TOKENS_MAX: usize = 100;
@@ -53,7 +53,7 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::command::Command;
+    use crate::cluster::command::Command;
 
     fn token(key: u8, role: TokenRole) -> IssuedToken {
         IssuedToken { key: NodeKey([key; 32]), role, until_s: 1000, uses: 1, revoked: false }

@@ -9,9 +9,9 @@ use super::state::{
     Purpose, Status,
 };
 use super::timelines::Timelines;
-use crate::pure::config::HISTORY_MAX;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::slot::share_a_name;
+use crate::config::HISTORY_MAX;
+use crate::postgres::history::Switch;
+use crate::postgres::slot::share_a_name;
 
 mod lease;
 
@@ -263,7 +263,7 @@ impl ClusterState {
 
     /// Keeps the last decisions, and always the last one that named a leader, however often no member followed: by
     /// that one a second primary is judged, and the operator's word that the last leader is down.
-    pub(in crate::pure) fn remember(&mut self, decision: Decision) {
+    pub(crate) fn remember(&mut self, decision: Decision) {
         self.decisions.push(decision);
         let excess = self.decisions.len().saturating_sub(DECISIONS_MAX);
         let named = self.decisions.iter().rposition(|decision| decision.winner.is_some());

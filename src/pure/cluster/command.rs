@@ -14,8 +14,8 @@ use super::state::{
     CopyId, Decision, FailoverRequest, HistoryRow, Member, Order, Purpose, Status, Sync,
 };
 use super::tokens::IssuedToken;
-use crate::pure::postgres::history::Switch;
-use crate::pure::problem::Problem;
+use crate::postgres::history::Switch;
+use crate::problem::Problem;
 
 /// One proposal. It carries what it expects of the state, so that repeating it does no harm.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

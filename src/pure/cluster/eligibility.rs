@@ -13,8 +13,8 @@ use super::facts::{DataDirectory, Facts, Phase};
 use super::last_leader::LastLeader;
 use super::state::{ClusterState, FailoverRequest, Member, Sync};
 use super::timelines::Timelines;
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::postgres::lsn::Lsn;
+use crate::config::{Dynamic, SynchronousMode};
+use crate::postgres::lsn::Lsn;
 
 mod ineligible;
 mod position;

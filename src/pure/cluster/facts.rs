@@ -8,10 +8,10 @@ use super::last_leader::LastLeader;
 use super::sql_facts::{SqlFacts, SqlFailure};
 use super::state::CopyId;
 use super::{Millis, RaftId};
-use crate::pure::config::Tags;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::postgres::target::RecoveryProgress;
+use crate::config::Tags;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::{PgState, Role};
+use crate::postgres::target::RecoveryProgress;
 
 pub use data_directory::DataDirectory;
 

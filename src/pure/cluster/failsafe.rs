@@ -61,11 +61,9 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::command::Command;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::{
-        Decision, FailoverRequest, Initialize, Lease, Member, Purpose,
-    };
+    use crate::cluster::command::Command;
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::state::{Decision, FailoverRequest, Initialize, Lease, Member, Purpose};
 
     fn led() -> ClusterState {
         let member = |name: &str| Member {

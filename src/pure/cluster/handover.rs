@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::postgres::lsn::Lsn;
+use crate::problem::{Problem, problem};
 
 /// `system identifier:timeline:LSN` of the shutdown checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use super::RaftId;
 use super::node_key::NodeKey;
 use super::state::{ClusterState, REMOVED_MAX};
 use super::tokens::{self, IssuedToken};
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The keys of the members and of those that were removed.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,8 +3,8 @@ use serde::{Deserialize, Serialize};
 
 use super::state::ClusterState;
 use super::timelines::Timelines;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// The present leader, or the last one, by its own facts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

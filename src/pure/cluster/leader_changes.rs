@@ -3,8 +3,8 @@ use super::command::Outcome;
 use super::loss::Loss;
 use super::phases::LeaderChange;
 use super::state::ClusterState;
-use crate::pure::postgres::history::Switch;
-use crate::pure::problem::Problem;
+use crate::postgres::history::Switch;
+use crate::problem::Problem;
 
 /// Changes of leader that are kept.
 const CHANGES_MAX: usize = 100;
@@ -68,7 +68,7 @@ mod tests {
     use super::super::node_key::NodeKey;
     use super::super::state::{HistoryRow, Member, Status};
     use super::*;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::postgres::lsn::Lsn;
 
     #[test]
     fn each_change_is_kept_once_and_the_oldest_make_room() {

@@ -16,12 +16,12 @@ use super::RaftId;
 use super::command::{Command, Outcome};
 use super::node_key::NodeKey;
 use super::state::{ClusterState, HistoryRow, Member};
-use crate::pure::config::HISTORY_MAX;
-use crate::pure::postgres::history::Switch;
+use crate::config::HISTORY_MAX;
+use crate::postgres::history::Switch;
 
 impl Member {
     /// Returns true if the member last ran Surus 0.1.0.
-    pub(crate) fn is_legacy(&self) -> bool {
+    pub fn is_legacy(&self) -> bool {
         self.version == "0.1.0"
     }
 }

@@ -7,8 +7,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::timelines::Timelines;
-use crate::pure::postgres::history::{Lineage, Switch, namesake};
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::history::{Lineage, Switch, namesake};
+use crate::postgres::lsn::Lsn;
 
 /// The position that a server reports may lie within a record, which a crash takes back: by a page at most.
 const PAGE_BYTES: u64 = 8192;

@@ -6,10 +6,10 @@
 
 /// Deepest nesting of objects and arrays that is accepted from a user. The YAML reader has the same
 /// limit, so `surus ctl edit-config` can edit everything that can be stored.
-pub(crate) const NESTING_MAX: usize = 64;
+pub const NESTING_MAX: usize = 64;
 
 /// Returns the deepest nesting of objects and arrays in `json`; 0 for a scalar.
-pub(crate) fn depth(json: &[u8]) -> usize {
+pub fn depth(json: &[u8]) -> usize {
     levels(json).map(|(_, level)| level).max().unwrap_or(0)
 }
 

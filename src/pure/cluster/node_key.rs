@@ -3,7 +3,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The public half of a node's key (Ed25519); as text, 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use super::RaftId;
 use super::command::Outcome;
 use super::sql_facts::SqlFacts;
 use super::state::{ClusterState, HistoryRow, Pause};
-use crate::pure::postgres::history::Switch;
+use crate::postgres::history::Switch;
 
 impl ClusterState {
     /// Nothing may happen by itself: the pause is in force, or its end waits for the holder.

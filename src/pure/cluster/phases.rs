@@ -2,7 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Millis;
-use crate::pure::postgres::history::Switch;
+use crate::postgres::history::Switch;
 
 /// Times in ms since the leader before gave its last sign of life. All were taken on one node, the
 /// arbiter, by its monotonic clock. `None`: it did not see that.

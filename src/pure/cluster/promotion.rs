@@ -6,7 +6,7 @@
 use super::Millis;
 use super::state::ClusterState;
 use super::sync::counts_on_standbys_of;
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::lsn::Lsn;
 
 /// Time in which replay may stand still, besides that of a restore_command.
 const STANDSTILL_MS: Millis = 110_000;
@@ -87,8 +87,8 @@ pub fn hangs_since(begun: Millis, ttl_ms: Millis, now: Millis) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::Sync;
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::state::Sync;
 
     /// A replica ten minutes behind was stopped after two, and began anew, again and again.
     #[test]

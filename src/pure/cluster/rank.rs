@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::eligibility::{Candidate, Election, Ineligible, eligible};
 use super::facts::Facts;
 use super::state::{ClusterState, Verdict};
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::lsn::Lsn;
 
 /// The winner's id, and a verdict for each member.
 pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {

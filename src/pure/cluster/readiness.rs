@@ -9,8 +9,8 @@ use super::facts::Facts;
 use super::sql_facts::SqlFacts;
 use super::state::ClusterState;
 use super::{Millis, RaftId};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::postgres::lsn::Lsn;
+use crate::problem::{Problem, problem};
 
 /// Longest time that a switchover waits for its candidate while the primary accepts writes.
 pub(crate) const WAIT_MS: Millis = 10_000;
@@ -126,7 +126,7 @@ fn flushed(primary: Option<&Facts>) -> Option<Lsn> {
 
 /// The result of one check of the candidates.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Readiness {
+pub enum Readiness {
     /// The member of this name can take over.
     Ready(String),
     /// No member can take over yet, for this reason.
@@ -138,7 +138,7 @@ pub(crate) enum Readiness {
 /// The state of one wait for a candidate. The wait proceeds in rounds of [`LAG_MS_MAX`]: a standby
 /// keeps up if, within a round, it replays the WAL that existed when the round began.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CandidateWait {
+pub struct CandidateWait {
     rounds: u32,
     round_began: Millis,
     target: Option<Lsn>,
@@ -146,7 +146,7 @@ pub(crate) struct CandidateWait {
 
 impl CandidateWait {
     /// Returns true until the first round is over. Until then a report may predate the switchover.
-    pub(crate) fn is_first_round(&self) -> bool {
+    pub fn is_first_round(&self) -> bool {
         self.rounds <= 1
     }
 
@@ -154,7 +154,7 @@ impl CandidateWait {
     ///
     /// `checkpoint` is `None` if the primary could not write one. If the operator named no
     /// candidate, another member may replace `preferred` after the first round.
-    pub(crate) fn check<'a>(
+    pub fn check<'a>(
         &mut self,
         now: Millis,
         cluster: &'a ClusterState,

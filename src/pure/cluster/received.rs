@@ -4,7 +4,7 @@ use super::RaftId;
 use super::eligibility::may_lead;
 use super::facts::Facts;
 use super::state::ClusterState;
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::lsn::Lsn;
 
 /// The members that are waited for: the named one, or all.
 pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
@@ -37,8 +37,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{Member, Sync};
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{Member, Sync};
 
     fn member(name: &str, witness: bool) -> Member {
         Member { name: name.into(), witness, ..Member::default() }

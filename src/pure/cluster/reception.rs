@@ -1,7 +1,7 @@
 //! Measures how much of the leader's WAL a standby has, and detects a standby that receives none.
 use super::Millis;
 use super::sql_facts::SqlFacts;
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::lsn::Lsn;
 
 /// Time after which a standby that is behind and streams nothing is reported. PostgreSQL retries
 /// every 5 s by default (`wal_retrieve_retry_interval`).
@@ -11,7 +11,7 @@ const STALLED_AFTER_MS: Millis = 10_000;
 ///
 /// WAL of an older timeline beyond the switch point is not progress. A standby whose replay waits
 /// at the switch point reports the new timeline together with such a position while it reconnects.
-pub(crate) fn shared_position(leader: &SqlFacts, standby: &SqlFacts, position: Lsn) -> Lsn {
+pub fn shared_position(leader: &SqlFacts, standby: &SqlFacts, position: Lsn) -> Lsn {
     match leader.left {
         Some(switch) if standby.timeline <= switch.timeline || standby.replay_lsn == switch.at => {
             position.min(switch.at)
@@ -25,7 +25,7 @@ pub(crate) fn shared_position(leader: &SqlFacts, standby: &SqlFacts, position: L
 /// The state `streaming` alone proves nothing: PostgreSQL shows it during each failed attempt, and
 /// for a connection that has gone silent.
 #[derive(Debug, Default)]
-pub(crate) struct Reception {
+pub struct Reception {
     position: Lsn,
     behind_since: Option<Millis>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Reception {
 impl Reception {
     /// Records one poll, and returns true if reception is stalled. `source_end` is the end of the
     /// source's WAL, or zero if that is unknown.
-    pub(crate) fn observe(
+    pub fn observe(
         &mut self,
         now: Millis,
         is_streaming: bool,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::RemoteFacts;
 use super::sql_facts::SqlFacts;
-use crate::pure::config::StandbyCluster;
+use crate::config::StandbyCluster;
 
 /// The relation of the remote to this cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl RemoteFacts {
     }
 
     /// Those of a primary at `r:5432`, for tests.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn of_primary(identity: &str, timeline: u32) -> RemoteFacts {
         RemoteFacts {
             address: "r:5432".into(),

@@ -94,8 +94,8 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::command::Command;
-    use crate::pure::cluster::state::{Decision, Lease, Purpose, Sync};
+    use crate::cluster::command::Command;
+    use crate::cluster::state::{Decision, Lease, Purpose, Sync};
 
     fn cluster() -> ClusterState {
         let member = |name: &str| Member { name: name.into(), ..Member::default() };

@@ -3,7 +3,7 @@
 use super::RaftId;
 use super::command::Command;
 use super::state::{ClusterState, Member};
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The three numbers of a version; what follows them does not count.
 type Version = [u32; 3];
@@ -187,8 +187,8 @@ mod tests {
     use super::super::phases::LeaderChange;
     use super::super::state::{Member, Pause};
     use super::*;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::postgres::history::Switch;
+    use crate::postgres::lsn::Lsn;
 
     /// Spec: CON-21, CON-22.
     #[test]

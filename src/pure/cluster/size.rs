@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::command::Command;
 use super::merge::merge;
 use super::state::{ClusterState, MEMBERS_MAX, Member};
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// Longest dynamic configuration, in bytes of JSON. A `standby_cluster` in it is in the state twice.
 const CONFIG_BYTES_MAX: usize = 1 << 20;
@@ -80,9 +80,9 @@ mod tests {
     use super::super::events::Event;
     use super::super::state::{DECISIONS_MAX, Decision, HistoryRow, Standby, Verdict};
     use super::*;
-    use crate::pure::config::HISTORY_MAX;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::config::HISTORY_MAX;
+    use crate::postgres::history::Switch;
+    use crate::postgres::lsn::Lsn;
 
     fn state(config: Value) -> ClusterState {
         ClusterState { config: Some(config), ..ClusterState::default() }

@@ -5,7 +5,7 @@ pub mod awaited;
 pub mod logical;
 pub mod replica;
 pub mod restarts;
-pub(crate) mod synchronization;
+pub mod synchronization;
 pub mod unusable;
 pub mod way;
 
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Millis;
 use super::sql_facts::{Slot, SqlFacts};
-use crate::pure::config::Dynamic;
-use crate::pure::postgres::lsn::Lsn;
+use crate::config::Dynamic;
+use crate::postgres::lsn::Lsn;
 
 /// The change that a slot for another node needs here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::state::CopyId;
-use crate::pure::config::IgnoredSlot;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::config::IgnoredSlot;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// The reason why a PostgreSQL that accepts connections gives no facts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,8 +12,8 @@ use super::handover::Token;
 use super::remote::{RemoteRelation, standing};
 use super::sql_facts::SqlFacts;
 use super::state::{ClusterState, Order, Standby, Status};
-use crate::pure::config::{Dynamic, StandbyCluster, SynchronousMode};
-use crate::pure::problem::{Problem, problem};
+use crate::config::{Dynamic, StandbyCluster, SynchronousMode};
+use crate::problem::{Problem, problem};
 
 /// The section of a configuration, if it makes a standby cluster.
 fn section(config: Option<&Value>) -> Option<&Value> {

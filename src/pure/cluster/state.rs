@@ -12,8 +12,8 @@ use super::node_key::NodeKey;
 use super::phases::LeaderChange;
 use super::timelines::Timelines;
 use super::tokens::IssuedToken;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::shared::Shared;
+use crate::postgres::lsn::Lsn;
+use crate::shared::Shared;
 
 mod leadership;
 mod member;

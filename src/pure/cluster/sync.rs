@@ -16,8 +16,8 @@ use super::RaftId;
 use super::facts::{DataDirectory, Facts};
 use super::sql_facts::SqlFacts;
 use super::state::{ClusterState, CopyId, Sync};
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::postgres::sync_names::{self, first_names, waited_for};
+use crate::config::{Dynamic, SynchronousMode};
+use crate::postgres::sync_names::{self, first_names, waited_for};
 use able::{able, says_it_streams};
 pub(crate) use unheard::unheard;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// Timelines that are remembered at most.
 const TIMELINES_MAX: usize = 10_000;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::node_key::NodeKey;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// Hexadecimal digits of a token's key that name it.
 const ID_DIGITS: usize = 8;

@@ -33,8 +33,8 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::Member;
-    use crate::pure::config::Tags;
+    use crate::cluster::state::Member;
+    use crate::config::Tags;
 
     /// Spec: CON-11.
     #[test]

@@ -2,7 +2,7 @@
 use super::PgUser;
 use super::reader::Section;
 use super::scalar::python_text;
-use crate::pure::postgres::connection_security::{
+use crate::postgres::connection_security::{
     Unusable, not_implemented, refused_in_own_sessions, rejected_by_libpq, requires_channel_binding,
 };
 
@@ -40,7 +40,7 @@ pub(super) fn check_libpq_account(account: &Section, user: &PgUser) {
 mod tests {
     use std::path::Path;
 
-    use crate::pure::config::{Fault, read_parts};
+    use crate::config::{Fault, read_parts};
 
     /// Returns the faults and the warnings of a file that has these settings for one account.
     fn check(account: &str, settings: &str, uses_unix_socket: bool) -> (String, String) {

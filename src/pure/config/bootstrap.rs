@@ -7,9 +7,9 @@ use super::reader::Section;
 use super::redact::redacted_text;
 use super::scalar::python_text;
 use super::{Bootstrap, CreateMethod, CustomMethod};
-use crate::pure::postgres::hba::unreadable;
-use crate::pure::postgres::recovery::{is_recovery, target_action, target_parameters};
-use crate::pure::postgres::target::PARAMETERS as TARGETS;
+use crate::postgres::hba::unreadable;
+use crate::postgres::recovery::{is_recovery, target_action, target_parameters};
+use crate::postgres::target::PARAMETERS as TARGETS;
 
 fn seconds(section: &Section, key: &str) -> Option<u64> {
     section.integer(key, None, 1).and_then(|seconds| u64::try_from(seconds).ok())

@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 
 use super::PostgresSettings;
 use super::reader::Section;
-use crate::pure::postgres::owned::is_owned;
-use crate::pure::postgres::state::Role;
+use crate::postgres::owned::is_owned;
+use crate::postgres::state::Role;
 
 /// Settings that count while PostgreSQL has one certain role.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -103,7 +103,7 @@ impl PostgresSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Dynamic;
+    use crate::config::Dynamic;
     use serde_json::json;
 
     /// Spec: PR-5.

@@ -11,7 +11,7 @@ use super::scalar::setting_text;
 use super::tree::Node;
 use super::{Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use super::{ignored, permanent_slots, postgresql, slots_copy, unknown};
-use crate::pure::postgres::slot::slot_name;
+use crate::postgres::slot::slot_name;
 
 const KEYS: &[&str] = &[
     "ttl",

@@ -2,7 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::{Callbacks, Dynamic, PgUser, PostgresSettings, Postgresql};
-use crate::pure::postgres::owned::is_owned;
+use crate::postgres::owned::is_owned;
 
 /// Merges key by key: the local file wins, except for the parameters that must be equal on all
 /// nodes, which only the dynamic configuration sets. `use_slots` is dynamic alone.
@@ -112,7 +112,7 @@ mod tests {
             replication: {username: b}}, pre_promote: own, pg_ctl_timeout: 7, use_slots: true, \
             remove_data_directory_on_rewind_failure: true, use_pg_rewind: true, pg_hba: [local all all trust], \
             pg_hba_replica: [local all all trust], recovery_conf: {restore_command: own}, callbacks_mode: queue}\n";
-        let config = crate::pure::config::load("f".as_ref(), file, &Default::default());
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
         let all = json!({"postgresql": {"use_slots": false, "pre_promote": "all", "before_stop": "all",
             "pg_ctl_timeout": 60, "use_pg_rewind": false, "pg_hba": ["local all all reject"],
             "pg_hba_replica": ["local all all reject"], "recovery_conf": {"restore_command": "all"},
@@ -140,7 +140,7 @@ mod tests {
                  postgresql: {{listen: 'h:3', data_dir: /p, {place} pg_hba: [local all all trust], authentication: {{superuser: \
                  {{username: a}}, replication: {{username: b}}}}, parameters: {{Hba_File: {hba_file}}}}}\n"
             );
-            let config = crate::pure::config::load("f".as_ref(), &file, &Default::default());
+            let config = crate::config::load("f".as_ref(), &file, &Default::default());
             let config = config.expect("a good file");
             let is_told = config.warnings.iter().any(|told| told.contains("names another file"));
             let own = config.postgresql.expect("the section");
@@ -161,7 +161,7 @@ mod tests {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, config_dir: /etc/pg, authentication: {superuser: \
             {username: a}, replication: {username: b}}, parameters: {hba_file: own.conf, ident_file: pg_ident.conf}}\n";
-        let config = crate::pure::config::load("f".as_ref(), file, &Default::default());
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
         let own = config.expect("a good file").postgresql.expect("the section");
         let settings = effective(&own, &Dynamic::default());
         assert_eq!(settings.parameter("hba_file"), Some(&json!("/etc/pg/own.conf")));

@@ -66,7 +66,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::config::Dynamic;
+    use crate::config::Dynamic;
 
     /// Spec: SL-49.
     #[test]

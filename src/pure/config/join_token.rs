@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::{Serialize, Serializer};
 
 use super::HostPort;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// First part of every token.
 const KIND: &str = "surus1";

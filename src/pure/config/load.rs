@@ -13,7 +13,7 @@ use super::{
     Config, bootstrap, env, log_section, own_logins, password_file, postgresql, sections, tags,
     unknown,
 };
-use crate::pure::postgres::slot;
+use crate::postgres::slot;
 
 /// The result of reading a configuration: the value, if it is usable, and all faults and warnings.
 #[derive(Debug, Default)]

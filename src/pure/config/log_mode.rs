@@ -24,8 +24,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::pure::config::faults::Report;
-    use crate::pure::config::yaml;
+    use crate::config::faults::Report;
+    use crate::config::yaml;
 
     /// `640` gave the file the mode `-w-------`, and `440` `-rw-rwx---`. Source: patroni/patroni#3122.
     #[test]

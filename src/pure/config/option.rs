@@ -8,7 +8,7 @@ use super::CommandOption;
 use super::reader::Section;
 use super::scalar::setting_text;
 use super::tree::{Kind, Node};
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// Options of initdb that the operator may not set: Surus sets them.
 pub const INITDB_FORBIDDEN: [&str; 5] = ["pgdata", "nosync", "pwfile", "sync-only", "version"];
@@ -142,7 +142,7 @@ fn allowed(section: &Section, key: &str, option: &CommandOption, forbidden: &[&s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::faults::Report;
+    use crate::config::faults::Report;
     use std::sync::Arc;
 
     fn read(text: &str) -> (Vec<String>, usize) {

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::scalar::text_of_setting;
 use super::{Dynamic, Postgresql};
-use crate::pure::postgres::owned::is_owned;
-use crate::pure::postgres::recovery::setting_in;
+use crate::postgres::owned::is_owned;
+use crate::postgres::recovery::setting_in;
 
 /// Their names, each with the place of the value that counts. `auto_conf` is the text of
 /// postgresql.auto.conf, which PostgreSQL reads last.
@@ -35,7 +35,7 @@ mod tests {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
             postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
             replication: {username: b}}, parameters: {Shared_Buffers: 8GB, work_mem: 1MB, jit: 'on'}}\n";
-        let config = crate::pure::config::load("f".as_ref(), file, &Default::default());
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
         let own = config.expect("a good file").postgresql.expect("the section");
         let parameters = json!({"shared_buffers": "20GB", "work_mem": "1MB", "jit": true,
             "temp_buffers": "8MB", "autovacuum": true, "max_connections": 200});

@@ -5,8 +5,8 @@ use std::fmt;
 use super::reader::Section;
 use super::redact::redacted_text;
 use super::{Dynamic, PgUser, PostgresSettings, Postgresql, effective, is_loopback};
-use crate::pure::postgres::hba::unreadable;
-use crate::pure::postgres::hba_login::{Login, Way, refusal};
+use crate::postgres::hba::unreadable;
+use crate::postgres::hba_login::{Login, Way, refusal};
 
 /// Rules that refuse one of these logins, whatever its password.
 #[derive(Clone, Debug, PartialEq, Eq)]

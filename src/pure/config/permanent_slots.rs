@@ -3,7 +3,7 @@ use serde_json::Value;
 
 use super::reader::Section;
 use super::{Decoding, PermanentSlot, postgresql};
-use crate::pure::postgres::slot::slot_name;
+use crate::postgres::slot::slot_name;
 
 /// The names of the key, in Patroni's order: the first one that holds something counts.
 pub const KEYS: [&str; 3] = ["permanent_replication_slots", "permanent_slots", "slots"];

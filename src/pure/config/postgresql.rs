@@ -16,8 +16,8 @@ use super::{
     BinNames, Callbacks, HostPort, PgUser, PostgresSettings, Postgresql, ReplicaMethod,
     SERVER_NAMES,
 };
-use crate::pure::postgres::owned::{is_from_local, is_owned};
-use crate::pure::postgres::recovery::without_effect;
+use crate::postgres::owned::{is_from_local, is_owned};
+use crate::postgres::recovery::without_effect;
 
 /// The programs that copy data would need the password among their arguments.
 const KEY_PASSWORD: &str = "a key with a password cannot be read: store it without one, readable by \

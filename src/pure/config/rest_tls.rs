@@ -140,8 +140,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::config::faults::Report;
-    use crate::pure::config::tree::Node;
+    use crate::config::faults::Report;
+    use crate::config::tree::Node;
 
     /// The key was said to have no effect, and was shown with the certificate of restapi.
     #[test]

@@ -24,7 +24,7 @@ pub(super) fn read(top: &Section) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::pure::config::Dynamic;
+    use crate::config::Dynamic;
 
     /// Spec: SL-46.
     #[test]

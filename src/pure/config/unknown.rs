@@ -7,7 +7,7 @@ use super::reader::Section;
 use super::scalar::python_truth;
 use super::tree::{Kind, Node, join};
 use super::unused;
-use crate::pure::postgres::owned::is_from_local;
+use crate::postgres::owned::is_from_local;
 
 /// The use of a known key.
 #[derive(Clone, Copy, PartialEq)]

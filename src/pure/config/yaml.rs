@@ -12,7 +12,7 @@ use serde_saphyr::{Location, Spanned};
 
 use super::faults::{Fault, Place, Report};
 use super::tree::{Kind, Node, join};
-use crate::pure::problem::Problem;
+use crate::problem::Problem;
 
 /// Reads one YAML text. `Err` when it is not YAML; doubled keys are warnings.
 pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fault> {

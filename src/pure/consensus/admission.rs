@@ -12,13 +12,13 @@ use super::group::Group;
 use super::io::Outbox;
 use super::message::PeerMessage;
 use super::raft::Raft;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::known_keys::removed;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::Member;
-use crate::pure::postgres::slot::{share_a_name, unfit_name};
-use crate::pure::problem::{Problem, problem};
+use crate::cluster::RaftId;
+use crate::cluster::command::Command;
+use crate::cluster::known_keys::removed;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::Member;
+use crate::postgres::slot::{share_a_name, unfit_name};
+use crate::problem::{Problem, problem};
 
 /// Longest description of a node that is let in, in bytes of JSON. The entry that lets it in has to fit into a message,
 /// and the description stays in every snapshot.
@@ -162,11 +162,11 @@ mod tests {
     use raft::{GetEntriesContext, Storage};
 
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, MEMBERS_MAX};
-    use crate::pure::consensus::context::Example;
-    use crate::pure::consensus::encoding::tests::nested;
-    use crate::pure::consensus::entry::change_of;
-    use crate::pure::consensus::io::Proposal;
+    use crate::cluster::state::{ClusterState, MEMBERS_MAX};
+    use crate::consensus::context::Example;
+    use crate::consensus::encoding::tests::nested;
+    use crate::consensus::entry::change_of;
+    use crate::consensus::io::Proposal;
 
     /// The entry that the arbiter has put into its log last.
     fn last_entry(raft: &mut Raft) -> Entry {

@@ -15,11 +15,11 @@ use super::halt::Unknown;
 use super::io::{Outbox, Output, Proposal};
 use super::log::MemoryLog;
 use super::raft::Raft;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::legacy::Applier;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::Dynamic;
+use crate::cluster::RaftId;
+use crate::cluster::command::{Command, Outcome};
+use crate::cluster::legacy::Applier;
+use crate::cluster::state::ClusterState;
+use crate::config::Dynamic;
 
 /// The replicated state, and the configuration that is in force by it.
 pub struct Agreed {

@@ -6,9 +6,9 @@ use super::io::Outbox;
 use super::lease;
 use super::membership::Membership;
 use super::timing::Timing;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::{Decision, Initialize, Lease, Purpose};
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::command::Command;
+use crate::cluster::state::{Decision, Initialize, Lease, Purpose};
+use crate::cluster::{Millis, RaftId};
 
 /// The arbiter of one term.
 pub struct Arbiter {

@@ -1,8 +1,8 @@
 //! The read-only half of the consensus, as every part sees it.
 use super::group::ELECTION_TICKS;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::Dynamic;
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::{Millis, RaftId};
+use crate::config::Dynamic;
 
 /// Raft's ticks between two wakings of the node: what a tick decides is rarely due, and waking is
 /// what an idle node spends its time on.
@@ -141,8 +141,8 @@ impl Example {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::{Lease, Purpose};
-    use crate::pure::operation::VOTE_MS_MAX;
+    use crate::cluster::state::{Lease, Purpose};
+    use crate::operation::VOTE_MS_MAX;
 
     #[test]
     fn every_interval_follows_from_the_ttl_in_force() {

@@ -14,7 +14,7 @@ use super::membership::Tools;
 use super::message::{Genesis, PeerMessage};
 use super::requests::Request;
 use super::{Consensus, context_of};
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 impl Consensus {
     pub(super) fn settle(&mut self) {

@@ -8,8 +8,8 @@
 //! at most as deep as the deeper of the patch and the configuration.
 use super::entry::ENTRY_BYTES_MAX;
 use super::io::Proposal;
-use crate::pure::cluster::nesting::{self, NESTING_MAX};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::cluster::nesting::{self, NESTING_MAX};
+use crate::problem::{Problem, ResultExt, problem};
 
 /// Deepest entry that is proposed. An entry wraps a value in at most four levels (a member's tags).
 const PROPOSED_DEPTH_MAX: usize = NESTING_MAX + 4;
@@ -86,10 +86,10 @@ pub(super) mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::pure::cluster::command::{Command, Outcome};
-    use crate::pure::cluster::state::Member;
-    use crate::pure::consensus::Consensus;
-    use crate::pure::consensus::io::{Input, Options, Output};
+    use crate::cluster::command::{Command, Outcome};
+    use crate::cluster::state::Member;
+    use crate::consensus::Consensus;
+    use crate::consensus::io::{Input, Options, Output};
 
     /// Returns an object with this many levels.
     pub fn nested(levels: usize) -> Value {

@@ -3,9 +3,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, HardState};
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::Member;
-use crate::pure::problem::Problem;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::Member;
+use crate::problem::Problem;
 
 /// Longest data of one entry in bytes. It goes to each member whole, in one message: none that fits into no message may
 /// get into the log, as no entry behind it would reach a member.
@@ -103,9 +103,9 @@ impl Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::consensus::group::Group;
-    use crate::pure::consensus::log::MemoryLog;
-    use crate::pure::consensus::message::Genesis;
+    use crate::consensus::group::Group;
+    use crate::consensus::log::MemoryLog;
+    use crate::consensus::message::Genesis;
     use raft::eraftpb::ConfChangeType;
 
     /// Writes and applies all that is due; the commit index that is on the disk then.

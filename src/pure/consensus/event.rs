@@ -5,13 +5,13 @@
 //! check that goes silent.
 use std::fmt;
 
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::loss::Loss;
-use crate::pure::cluster::phases::LeaderChange;
-use crate::pure::cluster::state::Order;
-use crate::pure::cluster::state::{Decision, FailoverRequest, Sync};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::Problem;
+use crate::cluster::command::Command;
+use crate::cluster::loss::Loss;
+use crate::cluster::phases::LeaderChange;
+use crate::cluster::state::Order;
+use crate::cluster::state::{Decision, FailoverRequest, Sync};
+use crate::cluster::{Millis, RaftId};
+use crate::problem::Problem;
 
 /// One event, as [`Output::Event`](super::io::Output::Event) carries it.
 #[derive(Clone, Debug, PartialEq)]

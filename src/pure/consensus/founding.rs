@@ -22,9 +22,9 @@ pub use super::founding_record::FoundingRecord;
 use super::io::Options;
 pub use super::message::HeardOf;
 use super::message::{Genesis, Greeting, PeerMessage};
-use crate::pure::cluster::state::Member;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::Problem;
+use crate::cluster::state::Member;
+use crate::cluster::{Millis, RaftId};
+use crate::problem::Problem;
 
 /// Time for which a founder waits for configured nodes that do not answer, once it has a majority.
 pub const GRACE_MS: Millis = 3000;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lease::Promise;
 use super::message::{Genesis, HeardOf};
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 /// The durable part: one vote, the genesis once it is known, and the lease that was given back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -9,13 +9,13 @@ use super::context::Context;
 use super::founding::Traces;
 use super::io::{Outbox, Output};
 use super::message::{Book, Greeting, PeerMessage};
-use crate::pure::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::pure::cluster::state::CopyId;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::sync_names;
-use crate::pure::shared::Shared;
-use crate::pure::view::Heard;
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::state::CopyId;
+use crate::cluster::{Millis, RaftId};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::sync_names;
+use crate::shared::Shared;
+use crate::view::Heard;
 
 /// Older facts of this node replace newer ones only after this long: its serials began anew.
 const OUTDATED_MS: Millis = 60_000;

@@ -14,9 +14,9 @@ use super::entry::change_of;
 use super::held::HeldBack;
 use super::log::MemoryLog;
 use super::message_filter;
-use crate::pure::cluster::RaftId;
-use crate::pure::problem::Problem;
-use crate::pure::random;
+use crate::cluster::RaftId;
+use crate::problem::Problem;
+use crate::random;
 
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 4;

@@ -3,7 +3,7 @@ use raft::eraftpb::{Message, MessageType};
 use serde_json::Value;
 
 use super::message_filter::can_be;
-use crate::pure::cluster::state::ClusterState;
+use crate::cluster::state::ClusterState;
 
 /// Something that was agreed on and is not known to this version.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::{Message, MessageType};
 
-use crate::pure::cluster::Millis;
+use crate::cluster::Millis;
 
 /// The unfinished writes, and the messages behind each.
 #[derive(Default)]

@@ -12,12 +12,12 @@ use super::lease::{Ack, Renewal};
 use super::message::{Greeting, PeerMessage};
 use super::requests::must_ask_to_leave;
 use super::{Consensus, context_of};
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::Member;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::{Problem, problem};
-use crate::pure::shared::Shared;
+use crate::cluster::command::{Command, Outcome};
+use crate::cluster::facts::Facts;
+use crate::cluster::state::Member;
+use crate::cluster::{Millis, RaftId};
+use crate::problem::{Problem, problem};
+use crate::shared::Shared;
 
 impl Consensus {
     /// One thing happened. What is to be done comes back in order, behind [`Step::persist`].

@@ -13,12 +13,12 @@ use super::event::ConsensusEvent;
 use super::founding_record::FoundingRecord;
 use super::log::MemoryLog;
 use super::message::{FoundingStatus, Greeting, PeerMessage};
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::cluster::state::Member;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::Problem;
+use crate::cluster::command::{Command, Outcome};
+use crate::cluster::facts::Facts;
+use crate::cluster::known_keys::KnownKeys;
+use crate::cluster::state::Member;
+use crate::cluster::{Millis, RaftId};
+use crate::problem::Problem;
 
 /// Limit in ms for one attempt to put a command into the log; then it is proposed again.
 pub const PROPOSE_MS_MAX: Millis = 1_500;

@@ -7,8 +7,8 @@ use super::gossip::Gossip;
 use super::io::{Options, Outbox, Output};
 use super::lease::Promise;
 use super::message::{FoundingStatus, Greeting, PeerMessage};
-use crate::pure::cluster::RaftId;
-use crate::pure::problem::Problem;
+use crate::cluster::RaftId;
+use crate::problem::Problem;
 
 /// The way into a cluster.
 pub struct Joining {
@@ -178,9 +178,9 @@ impl Joining {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, Member};
-    use crate::pure::consensus::context::Example;
-    use crate::pure::consensus::message::{Genesis, HeardOf};
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::consensus::context::Example;
+    use crate::consensus::message::{Genesis, HeardOf};
 
     /// Heartbeats and renewals come from the same thread: a slow disk would cost the lease.
     #[test]

@@ -3,7 +3,7 @@ use super::context::Context;
 use super::io::Output;
 use super::message::{LinkMessage, PeerMessage};
 use super::{Consensus, context_of};
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 impl Consensus {
     /// Sends the arbiter's probe, or a follower's requests for reports, when they are due.

@@ -13,9 +13,9 @@ use super::raft::Raft;
 use super::reach::Reach;
 use super::removal::carry_out_removal;
 use super::votes;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::Purpose;
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::command::Command;
+use crate::cluster::state::Purpose;
+use crate::cluster::{Millis, RaftId};
 
 /// Time between two steps of housekeeping.
 const STEP_MS: Millis = 300;

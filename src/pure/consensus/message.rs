@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 pub use self::greeting::{FoundingStatus, Greeting, HeardOf};
 pub use self::link::{LinkMessage, ProbeId};
 use super::lease::arithmetic::{Ack, Nonce};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::shared::Shared;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{ClusterState, Member};
+use crate::shared::Shared;
 
 /// Members by their ids.
 pub type Book = BTreeMap<RaftId, Named>;

@@ -10,8 +10,8 @@ use raft::{Raft, StateRole};
 use super::encoding;
 use super::entry::{ENTRY_BYTES_MAX, payload};
 use super::log::MemoryLog;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::ClusterState;
+use crate::cluster::command::Command;
+use crate::cluster::state::ClusterState;
 
 /// No index and no term gets there: at a million a second it takes eight years.
 /// raft-rs adds to both.

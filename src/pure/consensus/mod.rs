@@ -61,14 +61,14 @@ use targets::Targets;
 use view::Shown;
 
 use self::raft::Raft;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::Dynamic;
-use crate::pure::view::{Heard, Reports, View};
+use crate::cluster::facts::Facts;
+use crate::cluster::known_keys::KnownKeys;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::{Millis, RaftId};
+use crate::config::Dynamic;
+use crate::view::{Heard, Reports, View};
 
 /// A node's agreement with the others.
 pub struct Consensus {
@@ -229,13 +229,13 @@ impl Consensus {
     }
 
     /// Returns the members' reports as of `now`.
-    pub(crate) fn reports(&self, now: Millis) -> Reports<'_> {
+    pub fn reports(&self, now: Millis) -> Reports<'_> {
         let deadline = self.live_lease(now).map(|(_, deadline)| deadline);
         Reports::new(self.id(), self.heard(), now, self.dynamic().ttl_ms, deadline)
     }
 
     /// Returns the time (own clock) at which this daemon started.
-    pub(crate) fn started_at(&self) -> Millis {
+    pub fn started_at(&self) -> Millis {
         self.gossip.started_at
     }
 

@@ -16,10 +16,10 @@ use super::encoding::{Decoded, decode};
 use super::entry::{Admission, change_of, payload};
 use super::founding::FoundingRecord;
 use super::log::MemoryLog;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::legacy::Applier;
-use crate::pure::cluster::state::{ClusterState, Decision, Member};
-use crate::pure::problem::{Problem, ResultExt};
+use crate::cluster::RaftId;
+use crate::cluster::legacy::Applier;
+use crate::cluster::state::{ClusterState, Decision, Member};
+use crate::problem::{Problem, ResultExt};
 
 /// Stands between a cluster's first id and what recoveries added to it.
 const RECOVERED_MARK: char = '+';
@@ -255,12 +255,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::{Lease, Pause, Purpose, Sync};
-    use crate::pure::consensus::encoding::tests::commands;
-    use crate::pure::consensus::io::Proposal;
-    use crate::pure::consensus::lease::Promise;
-    use crate::pure::consensus::message::Genesis;
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::state::{Lease, Pause, Purpose, Sync};
+    use crate::consensus::encoding::tests::commands;
+    use crate::consensus::io::Proposal;
+    use crate::consensus::lease::Promise;
+    use crate::consensus::message::Genesis;
 
     #[test]
     fn an_id_tells_how_often_its_cluster_was_recovered() {

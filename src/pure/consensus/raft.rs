@@ -5,9 +5,9 @@ use super::context::{Context, Role, TICKS_AT_ONCE};
 use super::encoding::{Encoded, encode};
 use super::group::{Group, LogWrite, Round};
 use super::io::Proposal;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::Problem;
+use crate::cluster::command::Command;
+use crate::cluster::{Millis, RaftId};
+use crate::problem::Problem;
 
 /// One raft-rs node, or none yet, and what was last seen of its leader.
 #[derive(Default)]
@@ -166,7 +166,7 @@ impl Raft {
     pub fn example(voters: u64) -> Raft {
         use super::log::MemoryLog;
         use super::message::Genesis;
-        use crate::pure::cluster::state::Member;
+        use crate::cluster::state::Member;
         let voters = (1..=voters).map(|id| (id, Member::default())).collect();
         let genesis = Genesis { cluster_id: "c".into(), voters };
         let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
@@ -181,11 +181,11 @@ mod tests {
     use raft::eraftpb::{Entry, MessageType};
 
     use super::*;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::{ClusterState, Member};
-    use crate::pure::consensus::context::Example;
-    use crate::pure::consensus::entry::ENTRY_BYTES_MAX;
-    use crate::pure::consensus::group::ELECTION_TICKS;
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::consensus::context::Example;
+    use crate::consensus::entry::ENTRY_BYTES_MAX;
+    use crate::consensus::group::ELECTION_TICKS;
 
     #[test]
     fn what_fits_into_no_message_is_not_proposed() {

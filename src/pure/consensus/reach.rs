@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::message::ProbeId;
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::{Millis, RaftId};
 
 /// Ticks without a response after which a member is silent. Heartbeats are two ticks apart.
 const SILENT_TICKS: u64 = 3;

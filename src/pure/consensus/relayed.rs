@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::gossip::Gossip;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::shared::Shared;
-use crate::pure::view::Heard;
+use crate::cluster::facts::Facts;
+use crate::cluster::{Millis, RaftId};
+use crate::shared::Shared;
+use crate::view::Heard;
 
 /// Time between two requests; shorter than the shortest ttl, after which a report is not shown.
 const REQUEST_INTERVAL_MS: Millis = 1000;

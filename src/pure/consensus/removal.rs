@@ -7,8 +7,8 @@ use super::event::ConsensusEvent;
 use super::gossip::Gossip;
 use super::io::Outbox;
 use super::raft::Raft;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::Command;
+use crate::cluster::RaftId;
+use crate::cluster::command::Command;
 
 /// One removal at a time; whether anything was proposed.
 pub fn carry_out_removal(
@@ -71,9 +71,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::state::{ClusterState, Lease, Member, Purpose, Sync};
-    use crate::pure::consensus::context::Example;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::state::{ClusterState, Lease, Member, Purpose, Sync};
+    use crate::consensus::context::Example;
 
     #[test]
     fn a_member_goes_only_where_it_is_silent_and_the_rest_decides() {

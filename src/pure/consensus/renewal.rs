@@ -5,8 +5,8 @@ use super::context::Context;
 use super::lease::{Ack, Promise, Renewal};
 use super::message::PeerMessage;
 use super::{Consensus, context_of};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::{Millis, NEVER, RaftId};
+use crate::cluster::facts::Facts;
+use crate::cluster::{Millis, NEVER, RaftId};
 
 impl Consensus {
     pub(super) fn hold_lease(&mut self) {

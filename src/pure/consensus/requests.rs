@@ -3,10 +3,10 @@
 use super::context::Context;
 use super::io::{Outbox, Output};
 use super::raft::Raft;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::Member;
+use crate::cluster::Millis;
+use crate::cluster::command::{Command, Outcome};
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::Member;
 
 /// Time between two repetitions of an unanswered request.
 const REPEAT_MS: Millis = 500;
@@ -159,8 +159,8 @@ pub fn must_ask_to_leave(ctx: &Context, raft: &Raft) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::ClusterState;
-    use crate::pure::consensus::context::Example;
+    use crate::cluster::state::ClusterState;
+    use crate::consensus::context::Example;
 
     #[test]
     fn who_stays_asks_to_leave_no_more() {

@@ -11,10 +11,10 @@ use sha2::{Digest, Sha256};
 
 use super::founding::FoundingRecord;
 use super::quorum_loss::{alone, epoch_of, later_id, snapshot};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Initialize, Member};
-use crate::pure::problem::{Problem, problem};
+use crate::cluster::RaftId;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{ClusterState, Initialize, Member};
+use crate::problem::{Problem, problem};
 
 /// Version of this file's form.
 const FORMAT: u64 = 1;
@@ -190,11 +190,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::state::{
-        FailoverRequest, Failsafe, Lease, Pause, Purpose, Status, Sync,
-    };
-    use crate::pure::cluster::tokens::{IssuedToken, TokenRole};
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::cluster::state::{FailoverRequest, Failsafe, Lease, Pause, Purpose, Status, Sync};
+    use crate::cluster::tokens::{IssuedToken, TokenRole};
+    use crate::postgres::lsn::Lsn;
 
     fn member(name: &str) -> Member {
         Member { name: name.into(), key: Some(NodeKey([7; 32])), ..Member::default() }

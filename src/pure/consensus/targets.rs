@@ -5,9 +5,9 @@ use super::context::Context;
 use super::gossip::Gossip;
 use super::io::{Outbox, Output};
 use super::message::PeerMessage;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::cluster::state::ClusterState;
+use crate::cluster::RaftId;
+use crate::cluster::known_keys::KnownKeys;
+use crate::cluster::state::ClusterState;
 
 /// The addresses, and what they were worked out of.
 #[derive(Default)]
@@ -85,8 +85,8 @@ impl Targets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::Member;
-    use crate::pure::consensus::context::Example;
+    use crate::cluster::state::Member;
+    use crate::consensus::context::Example;
 
     /// It would learn the reason from no other node.
     #[test]

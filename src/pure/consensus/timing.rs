@@ -4,11 +4,11 @@
 //! itself. A phase that fell between two arbiters was seen by nobody and stays unknown.
 use super::context::Context;
 use super::gossip::Gossip;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::phases::{LeaderChange, Phases};
-use crate::pure::cluster::state::{Lease, Purpose};
-use crate::pure::cluster::sync::waits_in_vain;
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::command::Command;
+use crate::cluster::phases::{LeaderChange, Phases};
+use crate::cluster::state::{Lease, Purpose};
+use crate::cluster::sync::waits_in_vain;
+use crate::cluster::{Millis, RaftId};
 
 /// A new leader whose commits wait for longer is recorded without that phase.
 const WAIT_MS: Millis = 60_000;
@@ -134,15 +134,15 @@ impl Timing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{ClusterState, Member};
-    use crate::pure::config::Dynamic;
-    use crate::pure::consensus::context::{Role, Settings};
-    use crate::pure::consensus::io::Outbox;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::config::Dynamic;
+    use crate::consensus::context::{Role, Settings};
+    use crate::consensus::io::Outbox;
+    use crate::postgres::history::Switch;
+    use crate::postgres::lsn::Lsn;
 
     /// An arbiter, its stopwatch, and what it hears of the others.
     struct Desk {

@@ -10,9 +10,9 @@
 use super::context::Context;
 use super::gossip::Gossip;
 use super::message::{Book, Named, PeerMessage};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::state::MEMBERS_MAX;
-use crate::pure::problem::{Problem, problem};
+use crate::cluster::RaftId;
+use crate::cluster::state::MEMBERS_MAX;
+use crate::problem::{Problem, problem};
 
 impl Gossip {
     /// True when this id is a member, or may be one that is not known here yet.

@@ -5,10 +5,10 @@ use super::joining::Joining;
 use super::lease;
 use super::raft::Raft;
 use super::relayed::Relayed;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::state::Member;
-use crate::pure::view::{LeaseView, PeerView, RaftView, View};
+use crate::cluster::Millis;
+use crate::cluster::RaftId;
+use crate::cluster::state::Member;
+use crate::view::{LeaseView, PeerView, RaftView, View};
 
 /// The parts that something is shown of.
 pub struct Shown<'a> {

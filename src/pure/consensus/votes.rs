@@ -7,7 +7,7 @@ use raft::eraftpb::ConfChangeType;
 use super::context::Context;
 use super::gossip::Gossip;
 use super::raft::Raft;
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 /// Entries a learner may be behind and still become a voter.
 const CAUGHT_UP: u64 = 20;
@@ -65,8 +65,8 @@ fn beyond_the_limit(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, Lease, Member, Purpose};
-    use crate::pure::consensus::context::Example;
+    use crate::cluster::state::{ClusterState, Lease, Member, Purpose};
+    use crate::consensus::context::Example;
 
     /// The voter of five that loses its vote: node 1 arbitrates, and node 5 leads.
     fn loser(silent: &[RaftId], ordered: Option<RaftId>, voters_max: u64) -> Option<RaftId> {

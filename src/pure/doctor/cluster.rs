@@ -2,11 +2,11 @@
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::patroni::members;
-use crate::pure::patroni::snapshot::{Snapshot, answering};
-use crate::pure::patroni::switchover::verdicts;
+use crate::cluster::RaftId;
+use crate::cluster::state::FailoverRequest;
+use crate::patroni::members;
+use crate::patroni::snapshot::{Snapshot, answering};
+use crate::patroni::switchover::verdicts;
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     quorum,

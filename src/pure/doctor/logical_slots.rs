@@ -1,11 +1,11 @@
 //! Findings about logical slots of the leader that would not survive a failover.
 use super::{Finding, warning};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::slots::logical::wanted;
-use crate::pure::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::patroni::snapshot::{Snapshot, answering};
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::slots::logical::wanted;
+use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::patroni::snapshot::{Snapshot, answering};
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));

@@ -1,10 +1,10 @@
 //! Findings about single members, from what they tell the others.
 use super::{Finding, critical, warning};
-use crate::pure::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::patroni::snapshot::{Snapshot, answering};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::patroni::snapshot::{Snapshot, answering};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 /// WAL that a slot without a client may hold before it is told: 1 GB.
 const HELD_MAX: u64 = 1 << 30;

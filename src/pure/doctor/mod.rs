@@ -15,7 +15,7 @@ mod logical_slots;
 mod member;
 mod memory;
 mod own;
-pub(crate) mod prerequisites;
+pub mod prerequisites;
 mod surroundings;
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
 //! Findings that only the node itself can have: its guard, its disk, its file.
 use super::{Finding, Severity, critical, warning};
-use crate::pure::config::own_logins::ShutOut;
-use crate::pure::config::{Config, is_loopback};
-use crate::pure::patroni::logins;
-use crate::pure::patroni::snapshot::Snapshot;
+use crate::config::own_logins::ShutOut;
+use crate::config::{Config, is_loopback};
+use crate::patroni::logins;
+use crate::patroni::snapshot::Snapshot;
 
 /// Fewer characters than this can be guessed by who has recorded a handshake.
 const PASSWORD_LENGTH: usize = 16;

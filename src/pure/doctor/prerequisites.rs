@@ -4,18 +4,18 @@
 use std::path::Path;
 
 use super::{Finding, Severity, warning};
-use crate::pure::config::Watchdog;
-use crate::pure::watchdog::Mode;
+use crate::config::Watchdog;
+use crate::watchdog::Mode;
 
 /// PostgreSQL programs that the daemon can start without, and the purpose of each.
-pub(crate) const RECOVERY_PROGRAMS: [(&str, &str); 3] = [
+pub const RECOVERY_PROGRAMS: [(&str, &str); 3] = [
     ("pg_waldump", "to find the end of WAL before a promotion"),
     ("pg_rewind", "to rewind a former primary"),
     ("psql", "to compare timelines with a new primary"),
 ];
 
 /// Returns the finding for the entries of [`RECOVERY_PROGRAMS`] that are `missing` in `dir`.
-pub(crate) fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<Finding> {
+pub fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<Finding> {
     let list: Vec<String> =
         missing.iter().map(|(name, purpose)| format!("{name} (needed {purpose})")).collect();
     let text = format!("a failover can fail because {} lacks {}", dir.display(), list.join(", "));
@@ -26,7 +26,7 @@ pub(crate) fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<F
 
 /// Returns the finding for a watchdog device's `nowayout` flag. `None` means that the flag could
 /// not be read.
-pub(crate) fn nowayout(config: &Watchdog, flag: Option<bool>) -> Option<Finding> {
+pub fn nowayout(config: &Watchdog, flag: Option<bool>) -> Option<Finding> {
     let device = config.device.display();
     let effect = match (Mode::of(config), flag) {
         (Mode::Off, _) | (_, Some(false)) => return None,

@@ -2,7 +2,7 @@
 //! that come from elsewhere.
 use super::own::slow_log;
 use super::{Finding, HostFacts, Severity, warning};
-use crate::pure::patroni::snapshot::Snapshot;
+use crate::patroni::snapshot::Snapshot;
 
 pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
     let found = [managers(host), start_conf(host), collations(host), overridden(host)];

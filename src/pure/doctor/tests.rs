@@ -2,13 +2,13 @@
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts, SqlFailure, Walsender};
-use crate::pure::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
-use crate::pure::config::{Config, Credentials, Dynamic, Secret, load};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
-use crate::pure::view::{Heard, LocalView, PeerView, View};
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::sql_facts::{Slot, SqlFacts, SqlFailure, Walsender};
+use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
+use crate::config::{Config, Credentials, Dynamic, Secret, load};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
+use crate::view::{Heard, LocalView, PeerView, View};
 
 pub(super) const NOW: u64 = 100_000;
 
@@ -227,8 +227,8 @@ fn stalled_reception_is_reported_in_any_replication_state() {
 /// The primary is 100 bytes past the switch point, and the standby holds much more of timeline 1.
 #[test]
 fn lag_excludes_wal_beyond_switch_point() {
-    use crate::pure::patroni::{cluster, health};
-    use crate::pure::postgres::history::Switch;
+    use crate::patroni::{cluster, health};
+    use crate::postgres::history::Switch;
     // Waiting for a torn record, reconnecting for it, and diverged.
     for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]
     {
@@ -340,7 +340,7 @@ fn a_leader_without_a_guard_and_weak_secrets_are_told() {
     made.local.guard.pid = None;
     assert_eq!(ids(&made), ["no_guard"]);
     made.local.guard =
-        crate::pure::view::GuardView { pid: Some(7), fenced_count: 2, ..Default::default() };
+        crate::view::GuardView { pid: Some(7), fenced_count: 2, ..Default::default() };
     made.view.raft.fsync_max_us = made.dynamic.ttl_ms * 1000;
     made.config.raft.password = Some(Secret("short".into()));
     assert_eq!(ids(&made), ["fenced", "short_password", "slow_log"]);

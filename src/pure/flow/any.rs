@@ -13,12 +13,12 @@ use super::replica_build::ReplicaBuild;
 use super::restart::Restart;
 use super::standby_leader::StandbyLeader;
 use super::switchover::Switchover;
-use crate::pure::chart::{Name, Names};
-use crate::pure::cluster::Millis;
-use crate::pure::config;
-use crate::pure::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
-use crate::pure::machine::{Flow, FollowsSituation};
-use crate::pure::operation::{FlowInput, StartAs, StopMode};
+use crate::chart::{Name, Names};
+use crate::cluster::Millis;
+use crate::config;
+use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
+use crate::machine::{Flow, FollowsSituation};
+use crate::operation::{FlowInput, StartAs, StopMode};
 
 /// A replica may have much WAL to replay before it answers.
 const REPLICA_START_MS: Millis = 600_000;

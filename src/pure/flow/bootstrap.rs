@@ -4,11 +4,11 @@
 //! recovery that forgets its target, no script that is left out.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{Operation, Ran, Report, StartAs, StopMode};
-use crate::pure::postgres::target::RecoveryEnd;
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{Operation, Ran, Report, StartAs, StopMode};
+use crate::postgres::target::RecoveryEnd;
 
 include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 

@@ -5,11 +5,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{
     FlowInput, Operation, ReinitOptions, Remote, Report, StartAs, StopMode, WipePermission,
 };
 
@@ -155,8 +155,8 @@ impl FollowsSituation for ClusterInit {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::Machine;
-    use crate::pure::operation::{Method, Source};
+    use crate::machine::Machine;
+    use crate::operation::{Method, Source};
 
     fn init(remote: Option<Remote>) -> ClusterInit {
         ClusterInit {

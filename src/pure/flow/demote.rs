@@ -4,12 +4,12 @@
 //! directory is left.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::Status;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{Operation, Release, Report, StopMode};
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::cluster::state::Status;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{Operation, Release, Report, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/demote.rs"));
 
@@ -120,8 +120,8 @@ impl FollowsSituation for Demote {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::machine::{Machine, Record};
+    use crate::postgres::lsn::Lsn;
 
     /// Only a cluster that follows another one from now on has an end to ship and to record.
     #[test]

@@ -4,15 +4,15 @@
 //! operations need (epoch, upstream, candidate), so that a restart of the daemon resumes them.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::machine::any::Occurrence;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::node::assess::Own;
-use crate::pure::node::situation::Situation;
-use crate::pure::operation::{
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::state::FailoverRequest;
+use crate::cluster::sync::SyncStep;
+use crate::machine::any::Occurrence;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::node::assess::Own;
+use crate::node::situation::Situation;
+use crate::operation::{
     Inspection, Operation, ReinitOptions, RejoinRules, Remote, Report, Source, VOTE_MS_MAX,
     WipePermission,
 };

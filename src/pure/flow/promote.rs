@@ -4,14 +4,14 @@
 //! recovery.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::HistoryRow;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{Operation, Report, StartAs};
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::cluster::state::HistoryRow;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{Operation, Report, StartAs};
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 include!(concat!(env!("OUT_DIR"), "/promote.rs"));
 
@@ -122,7 +122,7 @@ impl FollowsSituation for Promote {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::{Machine, Record};
+    use crate::machine::{Machine, Record};
 
     fn promotion(pre_promote: bool, start_needed: bool) -> Promote {
         Promote {

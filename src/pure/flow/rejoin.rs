@@ -4,13 +4,11 @@
 //! name; otherwise it is moved aside and kept.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE};
-use crate::pure::operation::{
-    Operation, RejoinRules, Report, Source, StartAs, StopMode, WipePermission,
-};
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE};
+use crate::operation::{Operation, RejoinRules, Report, Source, StartAs, StopMode, WipePermission};
 
 include!(concat!(env!("OUT_DIR"), "/rejoin.rs"));
 
@@ -112,7 +110,7 @@ impl FollowsSituation for Rejoin {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::Machine;
+    use crate::machine::Machine;
 
     /// What is done with diverged data under these rules, when a rewind that is tried fails.
     fn fate(use_pg_rewind: bool, on_failure: bool, on_divergence: bool) -> Operation {

@@ -8,15 +8,15 @@
 //! the directory was emptied, only our own unfinished copies may be removed.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::machine::any::Occurrence;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::node::situation::{LeaseStatus, Situation};
-use crate::pure::operation::{
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::machine::any::Occurrence;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::node::situation::{LeaseStatus, Situation};
+use crate::operation::{
     Method, Offer, OfferKind, Operation, ReinitOptions, Source, StartAs, StopMode, WipePermission,
 };
-use crate::pure::random;
+use crate::random;
 
 mod choice;
 mod failure;

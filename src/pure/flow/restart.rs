@@ -1,11 +1,11 @@
 //! Restart: the code behind the names in `statecharts/restart.json`.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::machine::any::Occurrence;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{Operation, StartAs, StopMode};
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::machine::any::Occurrence;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{Operation, StartAs, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
 
@@ -125,13 +125,13 @@ impl FollowsSituation for Restart {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::Machine;
-    use crate::pure::node::situation::{Policy, Situation};
+    use crate::machine::Machine;
+    use crate::node::situation::{Policy, Situation};
 
     fn starting(start_as: StartAs) -> Machine<Restart> {
         let (mut machine, _) = Machine::start(Restart::new(start_as, true, 0));
         let visit = machine.visit();
-        handle(&mut machine, Input::Done { visit, report: crate::pure::operation::Report::Done });
+        handle(&mut machine, Input::Done { visit, report: crate::operation::Report::Done });
         assert_eq!(machine.state(), State::Starting);
         machine
     }

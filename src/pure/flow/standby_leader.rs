@@ -4,15 +4,15 @@
 //! only after the log has an entry that it follows no other any more.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::remote::RemoteRelation;
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::machine::any::Occurrence;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::node::situation::Situation;
-use crate::pure::operation::{Operation, Remote, Report};
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::cluster::remote::RemoteRelation;
+use crate::cluster::state::FailoverRequest;
+use crate::machine::any::Occurrence;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::node::situation::Situation;
+use crate::operation::{Operation, Remote, Report};
 
 include!(concat!(env!("OUT_DIR"), "/standby_leader.rs"));
 
@@ -163,10 +163,10 @@ impl FollowsSituation for StandbyLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::chart::Name;
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::node::situation::{HandOver, LeaseStatus, LocalServer, StandbyStatus};
-    use crate::pure::operation::Source;
+    use crate::chart::Name;
+    use crate::machine::{Machine, Record};
+    use crate::node::situation::{HandOver, LeaseStatus, LocalServer, StandbyStatus};
+    use crate::operation::Source;
 
     /// The other site may be behind, and not promoted yet: ours is not rewound to that.
     #[test]

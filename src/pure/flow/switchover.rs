@@ -4,13 +4,13 @@
 //! promotion; nothing has to be timed between them.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::chart::Implementation;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::readiness;
-use crate::pure::cluster::state::Status;
-use crate::pure::machine::{Flow, FollowsSituation, Input};
-use crate::pure::operation::{Operation, Report, StopMode};
+use crate::chart::Implementation;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::cluster::readiness;
+use crate::cluster::state::Status;
+use crate::machine::{Flow, FollowsSituation, Input};
+use crate::operation::{Operation, Report, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/switchover.rs"));
 
@@ -131,8 +131,8 @@ impl Switchover {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::machine::{Machine, Record};
+    use crate::postgres::lsn::Lsn;
 
     fn at(state: &str) -> Machine<Switchover> {
         let (_, step) = Machine::start(Switchover::new(3, Some(String::from("b"))));

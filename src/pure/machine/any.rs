@@ -11,11 +11,11 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use super::{Effect, FollowsSituation, Input, Journal, Machine, Record};
-use crate::pure::chart::{Name, Names};
-use crate::pure::cluster::Millis;
-use crate::pure::node::situation::Situation;
-use crate::pure::operation::{Operation, Report};
-use crate::pure::problem::Problem;
+use crate::chart::{Name, Names};
+use crate::cluster::Millis;
+use crate::node::situation::Situation;
+use crate::operation::{Operation, Report};
+use crate::problem::Problem;
 
 /// The result of the work or the delay that a machine ordered under a visit.
 #[derive(Clone, Debug)]

@@ -2,9 +2,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Activity, Delay, Flow};
-use crate::pure::chart::{Name, Trigger};
-use crate::pure::operation::Report;
-use crate::pure::problem::Problem;
+use crate::chart::{Name, Trigger};
+use crate::operation::Report;
+use crate::problem::Problem;
 
 /// The most of a problem's text that goes into a record's cause; the host keeps the rest.
 const CAUSE_CHARS_MAX: usize = 500;
@@ -51,7 +51,7 @@ impl<F: Flow> Input<F> {
     }
 
     /// The same answer, to this visit.
-    pub(in crate::pure) fn answering(self, to: u64) -> Input<F> {
+    pub(crate) fn answering(self, to: u64) -> Input<F> {
         match self {
             Input::Done { report, .. } => Input::Done { visit: to, report },
             Input::Failed { problem, .. } => Input::Failed { visit: to, problem },

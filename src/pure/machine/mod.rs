@@ -16,10 +16,10 @@ use serde::de::DeserializeOwned;
 
 use self::any::Occurrence;
 
-use crate::pure::chart::step::{self, Interpreter, Walk};
-use crate::pure::chart::{Implementation, Name, Names, StateRow};
-use crate::pure::cluster::Millis;
-use crate::pure::operation::Operation;
+use crate::chart::step::{self, Interpreter, Walk};
+use crate::chart::{Implementation, Name, Names, StateRow};
+use crate::cluster::Millis;
+use crate::operation::Operation;
 
 pub mod any;
 mod input;

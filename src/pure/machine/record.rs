@@ -4,9 +4,9 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::{Delay, Flow, Input, State};
-use crate::pure::chart::{Name, Names, Trigger};
-use crate::pure::cluster::Millis;
-use crate::pure::operation::Operation;
+use crate::chart::{Name, Names, Trigger};
+use crate::cluster::Millis;
+use crate::operation::Operation;
 
 /// One transition as a fact: enough to resume from, and to explain it to an operator.
 ///

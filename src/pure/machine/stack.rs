@@ -20,11 +20,11 @@ use serde_json::Value;
 use super::any::{
     self, Answer, AnyEffect, AnyJournal, AnyMachine, Content, JournalEntry, Occurrence,
 };
-use crate::pure::cluster::Millis;
-use crate::pure::flow::any as flows;
-use crate::pure::flow::any::Local;
-use crate::pure::operation::{FlowInput, Operation, Report};
-use crate::pure::problem::{Problem, problem};
+use crate::cluster::Millis;
+use crate::flow::any as flows;
+use crate::flow::any::Local;
+use crate::operation::{FlowInput, Operation, Report};
+use crate::problem::{Problem, problem};
 
 /// The run of a machine that a record belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,9 +6,9 @@
 //!
 //! Invariant: a server known to accept writes, without the lease and without a live guard, is never
 //! assessed as one that may go on, unless it is foreign: then it is left to the operator.
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::node::situation::{Demotion, LeaseStatus, Situation};
-use crate::pure::operation::{Inspection, Source};
+use crate::cluster::facts::DataDirectory;
+use crate::node::situation::{Demotion, LeaseStatus, Situation};
+use crate::operation::{Inspection, Source};
 
 /// The node's own record and findings, without the situation.
 #[derive(Clone, Copy, Debug)]

@@ -1,9 +1,9 @@
 //! The answer to a node that is about to remove its copy of the cluster, which may need just this one (promise P4).
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::state::{Lease, Purpose};
-use crate::pure::config::{Dynamic, PostgresSettings};
-use crate::pure::operation::WipePermission;
-use crate::pure::view::View;
+use crate::cluster::Millis;
+use crate::cluster::state::{Lease, Purpose};
+use crate::config::{Dynamic, PostgresSettings};
+use crate::operation::WipePermission;
+use crate::view::View;
 
 /// Longest wait in ms for a leader that was chosen just now, or starts again, to accept writes.
 pub const LEADER_MS_MAX: Millis = 60_000;
@@ -75,9 +75,9 @@ fn another_copy_leads(view: &View, lease: &Lease, dynamic: &Dynamic, now: Millis
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::view::Heard;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::view::Heard;
 
     /// The lease 3 of this member, whose PostgreSQL answered at 50,000 ms, as node 1 sees it.
     fn leads(holder: u64, in_recovery: bool) -> View {

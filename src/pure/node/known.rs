@@ -1,13 +1,13 @@
 //! The knowledge of the running flows in its own types, so that no part reads it from what
 //! operators are shown.
-use crate::pure::flow::node;
-use crate::pure::flow::node::Node;
-use crate::pure::flow::replica_build::{self, ReplicaBuild};
-use crate::pure::flow::restart::{self, Restart};
-use crate::pure::flow::standby_leader::{self, StandbyLeader};
-use crate::pure::machine::any::AnyMachine;
-use crate::pure::machine::{Flow, Machine, State};
-use crate::pure::operation::Source;
+use crate::flow::node;
+use crate::flow::node::Node;
+use crate::flow::replica_build::{self, ReplicaBuild};
+use crate::flow::restart::{self, Restart};
+use crate::flow::standby_leader::{self, StandbyLeader};
+use crate::machine::any::AnyMachine;
+use crate::machine::{Flow, Machine, State};
+use crate::operation::Source;
 
 /// One running flow: its state and its knowledge.
 type Known<F> = Option<(State<F>, F)>;
@@ -115,8 +115,8 @@ fn keep<F: Flow>(known: &mut Known<F>, machine: &dyn AnyMachine) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::machine::Record;
-    use crate::pure::operation::{ReinitOptions, Remote, StartAs, WipePermission};
+    use crate::machine::Record;
+    use crate::operation::{ReinitOptions, Remote, StartAs, WipePermission};
 
     fn source(member: &str) -> Source {
         Source { member: member.into(), ..Source::default() }

@@ -7,4 +7,4 @@ pub mod requests;
 pub mod situation;
 pub mod slots;
 pub mod status;
-pub(crate) mod torn_record;
+pub mod torn_record;

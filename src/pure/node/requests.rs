@@ -1,7 +1,7 @@
 //! The end of an operator's orders: as soon as the flow `node` has taken them up, or they have no object any more.
 use super::situation::OperatorRequests;
-use crate::pure::flow::node::State;
-use crate::pure::problem::{Problem, problem};
+use crate::flow::node::State;
+use crate::problem::{Problem, problem};
 
 /// The node went from one state to another: an order that this fulfils is removed, and so is what was asked of a replica
 /// that leads now. Done when it has lost the lease again it would cost what only this copy has.

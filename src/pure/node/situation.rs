@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::remote::RemoteRelation;
-use crate::pure::cluster::state::{ClusterState, CopyId, FailoverRequest, Sync};
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::{Dynamic, PostgresSettings};
-use crate::pure::operation::{Method, Offer, ReinitOptions, RejoinRules, Remote, Source};
+use crate::cluster::facts::Facts;
+use crate::cluster::remote::RemoteRelation;
+use crate::cluster::state::{ClusterState, CopyId, FailoverRequest, Sync};
+use crate::cluster::sync::SyncStep;
+use crate::cluster::{Millis, RaftId};
+use crate::config::{Dynamic, PostgresSettings};
+use crate::operation::{Method, Offer, ReinitOptions, RejoinRules, Remote, Source};
 
 mod compute;
 mod standby;

@@ -7,14 +7,14 @@
 //! not heard any more is made nowhere anew, and the leader drops it after `member_slots_ttl` (SL-5).
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::slots::{Orphans, Step, holds, leaders_step, replicas_step};
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::Dynamic;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::slot::slot_name;
+use crate::cluster::facts::Facts;
+use crate::cluster::slots::{Orphans, Step, holds, leaders_step, replicas_step};
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::{Millis, RaftId};
+use crate::config::Dynamic;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::slot::slot_name;
 
 /// A node, as far as its slots follow from it.
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,8 @@
 //! The status that a node shows to others: its phase, and Patroni's one sentence for the cycle.
-use crate::pure::cluster::facts::{DataDirectory, Phase};
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::flow::node::State;
-use crate::pure::postgres::target::RecoveryProgress;
+use crate::cluster::facts::{DataDirectory, Phase};
+use crate::cluster::state::ClusterState;
+use crate::flow::node::State;
+use crate::postgres::target::RecoveryProgress;
 
 /// The phase that others see in this state of the flow `node`. A new state has to be placed here to
 /// compile.

@@ -5,12 +5,12 @@
 //! continuation from the new primary, which does not have it. A restart alone reads the same part
 //! again. PostgreSQL prefers a segment of the newer timeline, so the repair creates that timeline's
 //! first segment, as a promotion does, and then restarts the standby.
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::CopyId;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::Millis;
+use crate::cluster::facts::Phase;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::CopyId;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// Time that PostgreSQL is given to abandon the record by itself, which it does if the record ends
 /// within a segment. This covers two retries at the default `wal_retrieve_retry_interval`.
@@ -18,16 +18,16 @@ const REPAIR_AFTER_MS: Millis = 10_000;
 
 /// A timeline switch at which the old timeline's WAL continues with another record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Fork {
+pub struct Fork {
     /// The old timeline and the switch point.
-    pub(crate) switch: Switch,
+    pub switch: Switch,
     /// The timeline that continues at the switch point.
-    pub(crate) next: u32,
+    pub next: u32,
 }
 
 impl Fork {
     /// Returns the switch at `position` in `history`, the history of `timeline`.
-    pub(crate) fn at(position: Lsn, timeline: u32, history: &[Switch]) -> Option<Fork> {
+    pub fn at(position: Lsn, timeline: u32, history: &[Switch]) -> Option<Fork> {
         let switch = *history.iter().find(|switch| switch.at == position)?;
         // A timeline that ends where it begins has no WAL to read.
         let next = history.iter().find(|later| later.at > position);
@@ -37,7 +37,7 @@ impl Fork {
 
 /// Returns the replay position of a standby that may be waiting for a torn record and that Surus
 /// may restart. A complete record that is held back on purpose is left to the divergence check.
-pub(crate) fn suspect_position(sql: &SqlFacts, phase: Phase, is_paused: bool) -> Option<Lsn> {
+pub fn suspect_position(sql: &SqlFacts, phase: Phase, is_paused: bool) -> Option<Lsn> {
     let is_managed = !is_paused && matches!(phase, Phase::Following | Phase::LeadingStandby);
     let is_held_back = sql.replay_paused || sql.replay_conflict || sql.apply_delay_ms > 0;
     let is_current = sql.streams_on(sql.timeline) && sql.receive_lsn <= sql.replay_lsn;
@@ -46,7 +46,7 @@ pub(crate) fn suspect_position(sql: &SqlFacts, phase: Phase, is_paused: bool) ->
 
 /// Tracks how long replay has waited at a fork.
 #[derive(Debug, Default)]
-pub(crate) struct ForkWatch {
+pub struct ForkWatch {
     waiting: Option<(Fork, Millis)>,
     repaired: Option<(Fork, CopyId)>,
 }
@@ -56,12 +56,7 @@ impl ForkWatch {
     ///
     /// Each fork is repaired once per `copy` of the data, so that a stall with another cause does
     /// not lead to repeated restarts. A copy restored from an older backup can need it again.
-    pub(crate) fn observe(
-        &mut self,
-        now: Millis,
-        fork: Option<Fork>,
-        copy: CopyId,
-    ) -> Option<Fork> {
+    pub fn observe(&mut self, now: Millis, fork: Option<Fork>, copy: CopyId) -> Option<Fork> {
         let fork = fork.filter(|fork| self.repaired != Some((*fork, copy)));
         let known = self.waiting.filter(|(known, _)| Some(*known) == fork);
         self.waiting = known.or(fork.map(|fork| (fork, now)));
@@ -69,7 +64,7 @@ impl ForkWatch {
     }
 
     /// Records that the restart for `fork` was requested.
-    pub(crate) fn note_repair(&mut self, fork: Fork, copy: CopyId) {
+    pub fn note_repair(&mut self, fork: Fork, copy: CopyId) {
         self.repaired = Some((fork, copy));
     }
 }

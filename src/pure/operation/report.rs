@@ -1,10 +1,10 @@
 //! The results of operations.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::target::RecoveryEnd;
+use crate::cluster::facts::DataDirectory;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::target::RecoveryEnd;
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

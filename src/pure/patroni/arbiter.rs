@@ -1,7 +1,7 @@
 //! The arbiter, which is the Raft leader: why it is where it is, and whether it may move (CON-12).
 use super::Answer;
 use super::snapshot::Snapshot;
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 /// Entries that a voter may be behind and still take over at once.
 const TRAILS_MAX: u64 = 20;

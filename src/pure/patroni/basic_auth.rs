@@ -1,7 +1,7 @@
 //! HTTP basic authentication: the header both sides agree on.
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use crate::pure::config::{Credentials, RestRole};
+use crate::config::{Credentials, RestRole};
 
 /// The reason why a request is refused, with the text of its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub fn who<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Secret;
+    use crate::config::Secret;
 
     fn user(name: &str, password: &str) -> Credentials {
         Credentials { username: name.into(), password: Some(Secret(password.into())) }

@@ -4,17 +4,17 @@ use serde_json::{Map, Value, json};
 use super::quantity::ago;
 use super::snapshot::{Snapshot, answering};
 use super::{members, pause, standby};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::{Facts, Phase};
-use crate::pure::cluster::phases::LeaderChange;
-use crate::pure::cluster::slots::logical::wanted;
-use crate::pure::cluster::slots::synchronization::streams_from_leader;
-use crate::pure::cluster::slots::way::{is_fed_by_archive, way_to_the_leader};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{FailoverRequest, Member};
-use crate::pure::postgres::state::PgState;
-use crate::pure::postgres::version::{Feature, Version};
-use crate::pure::view::Heard;
+use crate::cluster::RaftId;
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::phases::LeaderChange;
+use crate::cluster::slots::logical::wanted;
+use crate::cluster::slots::synchronization::streams_from_leader;
+use crate::cluster::slots::way::{is_fed_by_archive, way_to_the_leader};
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{FailoverRequest, Member};
+use crate::postgres::state::PgState;
+use crate::postgres::version::{Feature, Version};
+use crate::view::Heard;
 
 /// The body of `/cluster`. Its last key, `surus`, shows how recent this knowledge is.
 pub fn body(snapshot: &Snapshot) -> Value {

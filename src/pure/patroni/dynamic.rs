@@ -5,15 +5,15 @@
 use serde_json::{Map, Value};
 
 use super::Answer;
-use crate::pure::cluster::merge::merge;
-use crate::pure::config::by_role::{holds_parameters, without_role};
-use crate::pure::config::ignored::covers_nothing;
-use crate::pure::config::redact::{HIDDEN, redacted_text};
-use crate::pure::config::scalar::{parse_bool, parse_int};
-use crate::pure::config::slots_copy::restarts;
-use crate::pure::config::{Dynamic, SynchronousMode, permanent_slots};
-use crate::pure::postgres::hba::unreadable;
-use crate::pure::postgres::slot::slot_name;
+use crate::cluster::merge::merge;
+use crate::config::by_role::{holds_parameters, without_role};
+use crate::config::ignored::covers_nothing;
+use crate::config::redact::{HIDDEN, redacted_text};
+use crate::config::scalar::{parse_bool, parse_int};
+use crate::config::slots_copy::restarts;
+use crate::config::{Dynamic, SynchronousMode, permanent_slots};
+use crate::postgres::hba::unreadable;
+use crate::postgres::slot::slot_name;
 
 /// The configuration after a patch, by the same rule by which the log applies it.
 pub fn patched(current: &Value, patch: &Value) -> Value {

@@ -5,10 +5,10 @@ use serde_json::{Map, Value, json};
 
 use super::json::dumps;
 use super::snapshot::Snapshot;
-use crate::pure::cluster::events::Event;
-use crate::pure::cluster::loss::Loss;
-use crate::pure::cluster::state::{Decision, HistoryRow};
-use crate::pure::config::redact::{redacted, redacted_text};
+use crate::cluster::events::Event;
+use crate::cluster::loss::Loss;
+use crate::cluster::state::{Decision, HistoryRow};
+use crate::config::redact::{redacted, redacted_text};
 
 /// Longest text of an event, in characters.
 const TEXT_MAX: usize = 500;

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::Answer;
 use super::snapshot::Snapshot;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::problem::Problem;
+use crate::cluster::facts::Facts;
+use crate::cluster::{Millis, RaftId};
+use crate::problem::Problem;
 
 /// A request for a promise.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,7 +5,7 @@
 use super::quantity;
 use super::snapshot::{Snapshot, SyncDuty};
 use super::tags;
-use crate::pure::postgres::state::Role;
+use crate::postgres::state::Role;
 
 /// Query parameters in the order in which they were sent.
 pub type Query = [(String, String)];

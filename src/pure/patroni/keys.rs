@@ -2,11 +2,11 @@
 use serde_json::{Map, Value, json};
 
 use super::snapshot::{Snapshot, answering};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::cluster::state::{ClusterState, FailoverRequest, Member};
-use crate::pure::postgres::slot::slot_name;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::state::{ClusterState, FailoverRequest, Member};
+use crate::postgres::slot::slot_name;
 
 /// The text under a key (`leader`, `members/NAME`, …); `None` where Patroni would have no key.
 pub fn value(snapshot: &Snapshot, key: &str) -> Option<String> {

@@ -3,9 +3,9 @@ use serde_json::Value;
 
 use super::Answer;
 use super::snapshot::Snapshot;
-use crate::pure::config::own_logins::{ShutOut, shut_out_here, shut_out_others};
-use crate::pure::config::{Dynamic, effective};
-use crate::pure::postgres::hba_login::Way;
+use crate::config::own_logins::{ShutOut, shut_out_here, shut_out_others};
+use crate::config::{Dynamic, effective};
+use crate::postgres::hba_login::Way;
 
 /// Judges the next dynamic configuration by this node's own file. A fault that was there before does
 /// not refuse a change.
@@ -56,9 +56,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::state::Member;
-    use crate::pure::config::load;
-    use crate::pure::view::{LocalView, View};
+    use crate::cluster::state::Member;
+    use crate::config::load;
+    use crate::view::{LocalView, View};
 
     const FILE: &str = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 10.0.0.1:2380}\n\
         restapi: {listen: 10.0.0.1:8008}\npostgresql: {listen: 0.0.0.0:5432, \

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::snapshot::Snapshot;
 use super::{Answer, arbiter, upgrade};
-use crate::pure::cluster::state::Member;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::HostPort;
-use crate::pure::view::View;
+use crate::cluster::state::Member;
+use crate::cluster::{Millis, RaftId};
+use crate::config::HostPort;
+use crate::view::View;
 
 mod removal;
 

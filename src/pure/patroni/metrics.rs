@@ -7,8 +7,8 @@ mod own;
 use super::PATRONI_VERSION;
 use super::keys;
 use super::snapshot::{Snapshot, SyncDuty};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::postgres::state::{PgState, Role};
+use crate::cluster::sql_facts::SqlFacts;
+use crate::postgres::state::{PgState, Role};
 
 /// The whole text, in the Prometheus text format.
 pub fn text(snapshot: &Snapshot) -> String {

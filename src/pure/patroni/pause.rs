@@ -5,12 +5,12 @@ use serde_json::{Map, Value};
 
 use super::Answer;
 use super::snapshot::{Snapshot, answering};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::Dynamic;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::ClusterState;
+use crate::config::Dynamic;
+use crate::postgres::lsn::Lsn;
 
 /// The lease of the leader that the operator says is down; `body` names it under `leader`.
 ///

@@ -2,7 +2,7 @@
 use super::health::{Query, parameter};
 use super::snapshot::Snapshot;
 use super::{quantity, standby};
-use crate::pure::postgres::state::Role;
+use crate::postgres::state::Role;
 
 /// The daemon still turns. In a pause always: a container platform would end PostgreSQL together with a daemon that
 /// hangs.

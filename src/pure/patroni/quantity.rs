@@ -1,8 +1,8 @@
 //! Numbers with units: `16MB` and `30min` in requests, which the configuration's own reader reads, and times in bodies.
 use serde_json::Value;
 
-use crate::pure::cluster::Millis;
-use crate::pure::config::scalar::parse_int;
+use crate::cluster::Millis;
+use crate::config::scalar::parse_int;
 
 /// Bytes: an integer (a sign is allowed), bare or in kB, MB, GB, TB.
 pub fn bytes(text: &str) -> Option<i64> {

@@ -3,7 +3,7 @@ use serde_json::{Map, Value};
 
 use super::Answer;
 use super::snapshot::Snapshot;
-use crate::pure::config::scalar::parse_bool;
+use crate::config::scalar::parse_bool;
 
 /// The operator's order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +67,7 @@ fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     if source == Some(snapshot.config.name.as_str()) {
         return Some("a member is not copied from itself".into());
     }
-    let keeps = |m: &&crate::pure::config::ReplicaMethod| m.name != "basebackup";
+    let keeps = |m: &&crate::config::ReplicaMethod| m.name != "basebackup";
     let none_keeps =
         if wanted.method.is_some() { !custom } else { !methods.iter().any(|m| keeps(&m)) };
     if wanted.keep_data == Some(true) && (none_keeps || wanted.from_leader) {

@@ -2,7 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::Answer;
-use crate::pure::config::RestRole;
+use crate::config::RestRole;
 
 /// The reads whose answer depends on who asks, by the first segment of the path. The interface checks the login of no
 /// other one, and clients send it with these alone.

@@ -2,16 +2,16 @@
 use serde_json::{Map, Value};
 
 use super::output;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::reception::shared_position;
-use crate::pure::cluster::slots::way::way_to_the_leader;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{Member, Purpose};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::{Config, Dynamic, SynchronousMode};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::view::{Heard, LocalView, View};
+use crate::cluster::facts::Facts;
+use crate::cluster::reception::shared_position;
+use crate::cluster::slots::way::way_to_the_leader;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{Member, Purpose};
+use crate::cluster::{Millis, RaftId};
+use crate::config::{Config, Dynamic, SynchronousMode};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::{PgState, Role};
+use crate::view::{Heard, LocalView, View};
 
 /// The values that a request is answered from. `now` is this node's boot clock at the request, not
 /// at the view: a view that is not renewed grows old instead of staying true.

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 use super::Answer;
 use super::reinit::flag;
 use super::snapshot::Snapshot;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::handover::Token;
-use crate::pure::cluster::remote::{RemoteRelation, standing};
-use crate::pure::cluster::state::Order;
+use crate::cluster::facts::Facts;
+use crate::cluster::handover::Token;
+use crate::cluster::remote::{RemoteRelation, standing};
+use crate::cluster::state::Order;
 
 /// The remote, its faults, and the open terms of a promotion; of a cluster that was demoted the
 /// handover token, too. `None` for a primary cluster.

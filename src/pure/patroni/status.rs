@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 use super::quantity::{ago, seconds};
 use super::snapshot::Snapshot;
 use super::{PATRONI_VERSION, restart};
-use crate::pure::cluster::sql_facts::{SqlFacts, Walsender};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::view::Promises;
+use crate::cluster::sql_facts::{SqlFacts, Walsender};
+use crate::cluster::{Millis, RaftId};
+use crate::view::Promises;
 
 /// The body.
 pub fn body(snapshot: &Snapshot) -> Value {
@@ -97,7 +97,7 @@ fn cluster(body: &mut Map<String, Value>, snapshot: &Snapshot) {
 
 /// By PostgreSQL's answer, else by the data directory, else by the replicated state.
 pub fn system_identifier(snapshot: &Snapshot) -> Option<String> {
-    use crate::pure::cluster::facts::DataDirectory::Present;
+    use crate::cluster::facts::DataDirectory::Present;
     let sql = snapshot.sql().map(|sql| sql.system_identifier.as_str()).filter(|id| !id.is_empty());
     let data = snapshot.facts().and_then(|facts| match &facts.data {
         Present { system_identifier, .. } => Some(system_identifier.as_str()),

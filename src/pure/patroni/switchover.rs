@@ -3,19 +3,19 @@ use serde_json::{Map, Value};
 
 use super::snapshot::Snapshot;
 use super::{Answer, schedule};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::eligibility::{Candidate, Election, Ineligible, Kept, eligible};
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::config::SynchronousMode;
-use crate::pure::config::scalar::parse_bool;
-use crate::pure::problem::{Problem, problem};
+use crate::cluster::RaftId;
+use crate::cluster::eligibility::{Candidate, Election, Ineligible, Kept, eligible};
+use crate::cluster::state::FailoverRequest;
+use crate::config::SynchronousMode;
+use crate::config::scalar::parse_bool;
+use crate::problem::{Problem, problem};
 
 mod candidates;
 mod consumers;
 mod outcome;
 mod replacement;
 
-pub(crate) use candidates::has_permanent_obstacle;
+pub use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, patience_s, unknown};
 
 /// The endpoint that was called; a failover that names the leader becomes a switchover.

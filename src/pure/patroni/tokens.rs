@@ -5,9 +5,9 @@ use serde_json::{Map, Value, json};
 
 use super::Answer;
 use super::snapshot::Snapshot;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::cluster::tokens::{IssuedToken, TokenRole};
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::tokens::{IssuedToken, TokenRole};
 
 /// A request for a new token.
 #[derive(Deserialize)]

@@ -44,10 +44,10 @@ pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::node_key::NodeKey;
-    use crate::pure::cluster::state::Member;
-    use crate::pure::config::{Dynamic, load};
-    use crate::pure::view::{LocalView, View};
+    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::state::Member;
+    use crate::config::{Dynamic, load};
+    use crate::view::{LocalView, View};
 
     /// What is said, and the code of the answer to an order, where the members run these versions.
     fn told(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {

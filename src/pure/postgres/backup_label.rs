@@ -1,6 +1,6 @@
 //! The text of `backup_label`: this directory is a copy that recovery has to make consistent.
 use super::lsn::Lsn;
-use crate::pure::problem::Problem;
+use crate::problem::Problem;
 
 /// The beginning of a copy's recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -139,7 +139,7 @@ pub fn unknown_to(version: Version, options: &Options) -> Option<Unusable> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::postgres::conninfo::parse_conninfo;
+    use crate::postgres::conninfo::parse_conninfo;
 
     fn options(text: &str) -> Vec<(String, String)> {
         parse_conninfo(text).expect("a connection string")

@@ -2,9 +2,9 @@
 //! holds a password: that is what the password file is for.
 use super::connection_security::sslmode;
 use super::version::Version;
-use crate::pure::config::{HostPort, PgUser};
-use crate::pure::keepalive;
-use crate::pure::problem::Problem;
+use crate::config::{HostPort, PgUser};
+use crate::keepalive;
+use crate::problem::Problem;
 
 /// `key=value …`; white space, quotes and backslashes of values are escaped, pairs with an empty
 /// value are left out.

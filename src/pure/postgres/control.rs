@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The size that initdb chooses unless told otherwise.
 const WAL_SEGMENT_BYTES: u64 = 16 << 20;

@@ -8,8 +8,8 @@ use super::recovery::{Upstream, standby_parameters};
 use super::settings::{Parameters, parameter_text, to_vet};
 use super::state::Role;
 use super::version::Version;
-use crate::pure::config::by_role::without_role;
-use crate::pure::config::{PostgresSettings, StandbyCluster};
+use crate::config::by_role::without_role;
+use crate::config::{PostgresSettings, StandbyCluster};
 
 /// The keys of the section `postgresql` whose values reach PostgreSQL's files.
 const WRITTEN: [&str; 4] = ["parameters", "recovery_conf", "pg_hba", "pg_ident"];
@@ -18,11 +18,11 @@ const WRITTEN_OF_STANDBY_CLUSTER: [&str; 3] =
     ["restore_command", "archive_cleanup_command", "recovery_min_apply_delay"];
 
 /// The roles that can have role-specific settings.
-pub(crate) const ROLES: [Role; 3] = [Role::Primary, Role::Replica, Role::StandbyLeader];
+pub const ROLES: [Role; 3] = [Role::Primary, Role::Replica, Role::StandbyLeader];
 
 /// The kind of configuration that an entry belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Parameter,
     Recovery,
     StandbyCluster,
@@ -32,7 +32,7 @@ pub(crate) enum Kind {
 
 /// One setting of postgresql.conf, or one rule of pg_hba.conf or pg_ident.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub struct Entry {
     pub kind: Kind,
     /// The configuration key that contains the entry, such as `postgresql.parameters_replica`.
     pub section: String,
@@ -76,7 +76,7 @@ impl Entry {
 }
 
 /// Returns one entry for each of the settings.
-pub(crate) fn of_settings(kind: Kind, section: &str, settings: &Parameters) -> Vec<Entry> {
+pub fn of_settings(kind: Kind, section: &str, settings: &Parameters) -> Vec<Entry> {
     let entry = |(name, text): (&String, &String)| Entry {
         kind,
         section: section.to_owned(),
@@ -88,7 +88,7 @@ pub(crate) fn of_settings(kind: Kind, section: &str, settings: &Parameters) -> V
 
 /// Returns one entry for each rule. An empty list yields one blank entry, because it still
 /// produces a file.
-pub(crate) fn of_rules(kind: Kind, section: &str, lines: &[String]) -> Vec<Entry> {
+pub fn of_rules(kind: Kind, section: &str, lines: &[String]) -> Vec<Entry> {
     let mut texts: Vec<String> = Vec::new();
     for line in lines.iter().map(|line| line.trim_end_matches(['\n', '\r'])) {
         match texts.last_mut().filter(|text| text.ends_with('\\')) {
@@ -108,7 +108,7 @@ pub(crate) fn of_rules(kind: Kind, section: &str, lines: &[String]) -> Vec<Entry
 /// The recovery settings are included for every role, so that a change of role or upstream server
 /// needs no new check. `hba_file` and `ident_file` are excluded, because a check uses
 /// scratch files.
-pub(crate) fn of_server(
+pub fn of_server(
     settings: &PostgresSettings,
     role: Role,
     parameters: &Parameters,
@@ -146,7 +146,7 @@ pub(crate) fn of_server(
 
 /// Returns the entries for `role` with the values as the operator wrote them, before Surus replaces
 /// unusable values with defaults.
-pub(crate) fn as_configured(
+pub fn as_configured(
     settings: &PostgresSettings,
     role: Role,
     version: Version,
@@ -177,14 +177,14 @@ fn configured_recovery(
 
 /// The effect of a change of the dynamic configuration on PostgreSQL's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Effect {
+pub enum Effect {
     None,
     OnlyRemoves,
     Writes,
 }
 
 /// Returns the effect of a patch.
-pub(crate) fn effect_of(change: &Value) -> Effect {
+pub fn effect_of(change: &Value) -> Effect {
     if change.get("postgresql") == Some(&Value::Null) {
         return Effect::OnlyRemoves.max(effect_in(change, "standby_cluster"));
     }

@@ -2,7 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The end of one timeline in a server's past: `timeline` was left for the next one at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::pure::problem::Problem;
+use crate::problem::Problem;
 use serde::{Deserialize, Serialize};
 
 /// Bytes of WAL; PostgreSQL prints it as two hexadecimal halves, `16/B374D848`.

@@ -1,10 +1,10 @@
 //! Facts about PostgreSQL as values and text; nothing here runs anything.
 pub mod backup_label;
 pub mod checkpoints;
-pub(crate) mod connection_security;
+pub mod connection_security;
 pub mod conninfo;
 pub mod control;
-pub(crate) mod entries;
+pub mod entries;
 pub mod hba;
 pub mod hba_login;
 mod hba_options;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::version::{Feature, Version};
-use crate::pure::config::scalar::{parse_bool, parse_int};
+use crate::config::scalar::{parse_bool, parse_int};
 
 /// The values that an owned parameter accepts.
 #[derive(Clone, Copy)]

@@ -1,7 +1,7 @@
 //! The text of `postmaster.pid`: the postmaster of a data directory, and its status.
 use std::path::Path;
 
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The content of the lock file; lines that are not written yet are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use super::settings::Parameters;
 use super::target::PARAMETERS as TARGETS;
-use crate::pure::config::scalar::{python_truth, text_of_setting};
-use crate::pure::config::{CustomMethod, StandbyCluster};
+use crate::config::scalar::{python_truth, text_of_setting};
+use crate::config::{CustomMethod, StandbyCluster};
 
 /// The file whose presence switches recovery on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,7 +276,7 @@ fn escaped(bytes: &mut Peekable<Bytes>) -> Option<u8> {
 }
 
 fn is_on(value: &Value) -> bool {
-    crate::pure::config::scalar::parse_bool(value).unwrap_or_else(|| python_truth(value))
+    crate::config::scalar::parse_bool(value).unwrap_or_else(|| python_truth(value))
 }
 
 /// The action at the target: `pause` unless another one is configured.

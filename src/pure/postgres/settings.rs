@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::owned::{is_on_command_line, is_owned, owned_values};
 use super::version::{Feature, Version};
-use crate::pure::config::PostgresSettings;
-use crate::pure::config::scalar::{setting_text, text_of_setting};
+use crate::config::PostgresSettings;
+use crate::config::scalar::{setting_text, text_of_setting};
 
 /// Parameters by name, each with the text that PostgreSQL reads.
 pub type Parameters = BTreeMap<String, String>;
@@ -109,7 +109,7 @@ fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered
 }
 
 /// Returns true if `name` is one word in postgresql.conf, so that it cannot alter other lines.
-pub(crate) fn is_valid_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '$');
     !name.is_empty() && name.chars().all(is_allowed)
 }

@@ -3,8 +3,8 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::pure::postgres::control;
-use crate::pure::postgres::recovery::setting_in;
+use crate::postgres::control;
+use crate::postgres::recovery::setting_in;
 
 fn settings(parameters: Value) -> PostgresSettings {
     let parameters = parameters.as_object().cloned().expect("a map");

@@ -5,7 +5,7 @@
 use crc::{CRC_32_ISCSI, Crc};
 
 use super::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 const MAGIC: u32 = 0x0105_1CA1;
 /// Length of magic number, checksum, version and length.
@@ -55,10 +55,7 @@ pub fn parse(bytes: &[u8]) -> Result<SlotState, Problem> {
 /// Returns the file of a logical slot with its `synced` flag changed. `choose` gets the `failover`
 /// property and returns the new flag. Returns `None` if nothing changes, and for a file with another
 /// format or a wrong checksum.
-pub(crate) fn with_synced(
-    bytes: &[u8],
-    choose: impl FnOnce(bool) -> Option<bool>,
-) -> Option<Vec<u8>> {
+pub fn with_synced(bytes: &[u8], choose: impl FnOnce(bool) -> Option<bool>) -> Option<Vec<u8>> {
     let (version, length) = FORMAT_WITH_FLAGS;
     let checksum = |file: &[u8]| CRC_32C.checksum(&file[VERSION_AT..]).to_ne_bytes();
     let is_known = bytes.len() == length
@@ -76,7 +73,7 @@ pub(crate) fn with_synced(
 }
 
 /// The file of a logical slot.
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub fn example() -> Vec<u8> {
     let mut file = vec![0; 200];
     file[..4].copy_from_slice(&MAGIC.to_ne_bytes());

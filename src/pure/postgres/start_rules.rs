@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::settings::Parameters;
-use crate::pure::config::scalar::parse_int;
+use crate::config::scalar::parse_int;
 
 const MIB: u64 = 1 << 20;
 /// Sizes of WAL of which a start demands two files.

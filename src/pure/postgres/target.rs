@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// The parameters that name a target, in the order in which they are looked for.
 pub const PARAMETERS: [&str; 5] = [

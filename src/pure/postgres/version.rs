@@ -37,7 +37,7 @@ impl Feature {
     /// `pg_database.datcollversion`, the version of the collation that a database was made with.
     pub const DATABASE_COLLATION_VERSION: Feature = Feature(15);
     /// `postgres -C shared_memory_size` computes the size of the shared memory.
-    pub(crate) const SHARED_MEMORY_SIZE: Feature = Feature(15);
+    pub const SHARED_MEMORY_SIZE: Feature = Feature(15);
     /// Logical decoding on standbys.
     pub const DECODING_ON_STANDBYS: Feature = Feature(16);
     /// Lines of pg_hba.conf that include other files. Before, a server does not start with one.

@@ -63,7 +63,7 @@ const PAGE_HEADER_BYTES: u64 = 24;
 
 /// Returns the offset within its segment of the record that follows `end`, the end of another
 /// record. At a page boundary, the record begins after the page header.
-pub(crate) fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
+pub fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
     match end.0 % segment_bytes {
         0 => HEAD_BYTES as u64,
         offset if offset.is_multiple_of(PAGE_BYTES) => offset + PAGE_HEADER_BYTES,

@@ -2,7 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::{Again, again};
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::problem::{Problem, ResultExt, problem};
 
 /// The shape of [`History::file`].
 pub const SCHEMA: u64 = 1;

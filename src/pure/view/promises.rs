@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::{Millis, RaftId};
 
 /// The promises of the members that could become leader, while no arbiter answers this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Heard, View};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::POLL_MS_MAX;
+use crate::cluster::facts::Facts;
+use crate::cluster::state::ClusterState;
+use crate::cluster::{Millis, RaftId};
+use crate::config::POLL_MS_MAX;
 
 impl Heard {
     /// Returns true until the report expires.
@@ -20,7 +20,7 @@ impl Heard {
 
 impl View {
     /// Returns the members' reports as of `now`.
-    pub(crate) fn reports(&self, now: Millis, ttl_ms: Millis) -> Reports<'_> {
+    pub fn reports(&self, now: Millis, ttl_ms: Millis) -> Reports<'_> {
         let deadline = self.lease.deadline.filter(|_| self.lease.held);
         Reports::new(self.own_id, &self.facts, now, ttl_ms, deadline)
     }
@@ -28,7 +28,7 @@ impl View {
 
 /// The members' reports at one instant. The node's own report never expires.
 #[derive(Clone, Copy)]
-pub(crate) struct Reports<'a> {
+pub struct Reports<'a> {
     own: RaftId,
     received: &'a BTreeMap<RaftId, Heard>,
     /// The instant at which the age of a report is measured.
@@ -54,35 +54,35 @@ impl<'a> Reports<'a> {
     }
 
     /// Returns the member's report, or `None` if there is none or it has expired.
-    pub(crate) fn get(self, id: RaftId) -> Option<&'a Facts> {
+    pub fn get(self, id: RaftId) -> Option<&'a Facts> {
         let heard = self.received.get(&id)?;
         (id == self.own || heard.is_current(self.as_of, self.ttl_ms)).then_some(&*heard.facts)
     }
 
     /// Returns the unexpired report of the member with this name.
-    pub(crate) fn named(self, name: &str) -> Option<&'a Facts> {
+    pub fn named(self, name: &str) -> Option<&'a Facts> {
         self.all().find(|facts| facts.name == name)
     }
 
     /// Returns all unexpired reports, including this node's.
-    pub(crate) fn all(self) -> impl Iterator<Item = &'a Facts> {
+    pub fn all(self) -> impl Iterator<Item = &'a Facts> {
         self.received.keys().filter_map(move |id| self.get(*id))
     }
 
     /// Returns the unexpired reports of the other members.
-    pub(crate) fn others(self) -> Vec<&'a Facts> {
+    pub fn others(self) -> Vec<&'a Facts> {
         self.received.keys().filter(|id| **id != self.own).filter_map(|id| self.get(*id)).collect()
     }
 
     /// Returns the other members that have no unexpired report.
-    pub(crate) fn absent(self, cluster: &ClusterState) -> BTreeSet<RaftId> {
+    pub fn absent(self, cluster: &ClusterState) -> BTreeSet<RaftId> {
         let members = cluster.members.keys().copied();
         members.filter(|id| *id != self.own && self.get(*id).is_none()).collect()
     }
 
     /// Returns the nodes that have been silent for `ttl`. For a member that has never reported,
     /// the silence counts from `started_at`, the start of this daemon.
-    pub(crate) fn silent(self, cluster: &ClusterState, started_at: Option<Millis>) -> Vec<RaftId> {
+    pub fn silent(self, cluster: &ClusterState, started_at: Option<Millis>) -> Vec<RaftId> {
         let has_waited = started_at.is_some_and(|at| self.as_of >= at.saturating_add(self.ttl_ms));
         let mut silent = if has_waited { self.absent(cluster) } else { BTreeSet::new() };
         silent.extend(self.received.keys().filter(|id| self.get(**id).is_none()));
@@ -90,7 +90,7 @@ impl<'a> Reports<'a> {
     }
 
     /// Returns the time at which the next report of another member expires unless it is renewed.
-    pub(crate) fn next_expiry(self) -> Option<Millis> {
+    pub fn next_expiry(self) -> Option<Millis> {
         let others = self.received.iter().filter(|(id, _)| **id != self.own);
         let expiries = others.map(|(_, heard)| heard.heard_at.saturating_add(self.ttl_ms));
         expiries.filter(|at| *at > self.as_of).min()
@@ -100,7 +100,7 @@ impl<'a> Reports<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::Member;
+    use crate::cluster::state::Member;
 
     /// Returns the silent members as node 1 sees them. Its daemon started at 1 s, nodes 1 and 2
     /// last reported at 10 s, node 3 has never reported, and `ttl` is 5 s.

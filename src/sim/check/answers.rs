@@ -1,11 +1,11 @@
 //! P1 and P7 as load balancers see them: they write where `GET /primary` is answered with 200, and read where
 //! `GET /replica` is.
 use super::calm::is_next_second;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Facts;
-use crate::sim::host::Host;
-use crate::sim::rest::status;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::rest::status;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
 
 /// The time for which a node may say what its last poll has found, in ms, unless polls are slow.
 const OUTDATED_MS: Millis = 1_500;
@@ -50,9 +50,9 @@ pub fn sends_clients_away(world: &World) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::observer::poll_at_once;
+    use crate::check::calm::Calm;
+    use crate::made_up::quiet_cluster;
+    use crate::observer::poll_at_once;
 
     /// The leader of another cluster stands in for the second one.
     #[test]

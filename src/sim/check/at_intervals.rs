@@ -3,7 +3,7 @@ use super::{
     answers, at_rest, commits_end, disturbances, free_lease, idle_log, silent_standby, successor,
     votes,
 };
-use crate::sim::world::World;
+use crate::world::World;
 
 /// Asks them.
 pub fn check(world: &mut World) {

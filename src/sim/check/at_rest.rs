@@ -1,9 +1,9 @@
 //! P5: a flow that goes round for ever never ends, though each of its steps does. In a settled cluster the nodes lead
 //! or follow, and a guard stands beside the leader alone: one that is left over would stop the next server there.
-use crate::pure::cluster::RaftId;
-use crate::pure::flow::node::State;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::RaftId;
+use surus_pure::flow::node::State;
 
 /// The first node of a settled cluster that does not rest.
 pub fn first_at_work(world: &World) -> Option<String> {
@@ -28,9 +28,9 @@ fn at_work(host: &Host, holder: RaftId) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::guard::GuardProcess;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::check::calm::Calm;
+    use crate::guard::GuardProcess;
+    use crate::made_up::quiet_cluster;
 
     #[test]
     fn a_guard_beside_a_replica_and_a_leader_that_follows_are_told() {

@@ -1,8 +1,8 @@
 //! Calm: for how long nothing has disturbed the cluster, and all has been well besides. A change in it has no cause
 //! outside.
-use crate::pure::cluster::Millis;
-use crate::pure::config::Dynamic;
-use crate::pure::flow::node::State;
+use surus_pure::cluster::Millis;
+use surus_pure::config::Dynamic;
+use surus_pure::flow::node::State;
 
 /// The time in ms after which all is done that a disturbance has led to. The last steps are those of a synchronous set.
 pub const SETTLES_MS: Millis = 20_000;

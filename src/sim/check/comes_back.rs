@@ -2,10 +2,10 @@
 use std::fmt;
 
 use super::Checks;
-use crate::pure::cluster::Millis;
-use crate::pure::flow::node::{Node as NodeFlow, State};
-use crate::pure::machine::Flow;
-use crate::sim::host::Host;
+use crate::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::{Node as NodeFlow, State};
+use surus_pure::machine::Flow;
 
 /// The longest silence of a stream that still counts as one, in ms.
 const STREAMS_MS: Millis = 2000;
@@ -86,9 +86,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::pure::machine::any::JournalEntry;
-    use crate::sim::plan::Plan;
-    use crate::sim::rng::Rng;
+    use crate::plan::Plan;
+    use crate::rng::Rng;
+    use surus_pure::machine::any::JournalEntry;
 
     #[test]
     fn only_a_build_that_goes_on_may_remember_an_upstream() {

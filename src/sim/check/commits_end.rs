@@ -3,11 +3,11 @@
 //! In strict mode that is what the operator wants; but not where there are standbys, and all stream.
 use super::comes_back::streams;
 use super::company;
-use crate::pure::cluster::Millis;
-use crate::pure::flow::node::State;
-use crate::pure::postgres::sync_names;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::State;
+use surus_pure::postgres::sync_names;
 
 /// The longest wait in a settled cluster, in ms.
 const SETTLED_MS_MAX: Millis = 10_000;
@@ -71,8 +71,8 @@ fn has_standbys(world: &World) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::made_up::{quiet_cluster, quiet_strict_server};
+    use crate::check::calm::Calm;
+    use crate::made_up::{quiet_cluster, quiet_strict_server};
 
     #[test]
     fn a_commit_that_nobody_lets_go_is_told() {

@@ -1,6 +1,6 @@
 //! The daemons that work together with one of them at this moment.
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
 
 /// Those that answer this one, itself included; none while it stands still.
 pub fn of<'a>(world: &'a World, host: &'a Host) -> Vec<&'a Host> {
@@ -23,7 +23,7 @@ pub fn can_decide(company: &[&Host], voters: &[u64]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     #[test]
     fn daemons_that_answer_and_write_decide() {

@@ -1,13 +1,13 @@
 //! Disturbances that last: faults that are still at work, and orders that are not carried out yet. Those of a moment
 //! are noted where they happen.
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::Tags;
-use crate::pure::node::situation::OperatorRequests;
-use crate::sim::disk::JournalFate;
-use crate::sim::host::Host;
-use crate::sim::link::FAIR;
-use crate::sim::world::World;
+use crate::disk::JournalFate;
+use crate::host::Host;
+use crate::link::FAIR;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::Tags;
+use surus_pure::node::situation::OperatorRequests;
 
 /// The longest time between two messages of a stream, in ms, with which a standby streams at every poll.
 const STREAM_MS_MAX: Millis = 900;
@@ -83,8 +83,8 @@ fn is_in_trouble(host: &Host, now: Millis) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::wal::Wal;
+    use crate::made_up::quiet_cluster;
+    use crate::wal::Wal;
 
     /// Gives the leader and its replicas so many records each.
     fn write(world: &mut World, leader: usize, (leads, follows): (usize, usize)) {

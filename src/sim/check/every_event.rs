@@ -3,10 +3,10 @@ use super::{
     Violation, every_flow_ends, next_leader, nothing_lost, one_bootstrap, one_state, one_writer,
     orders, reset_in_time, second_primary,
 };
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::SynchronousMode;
-use crate::sim::host::Host;
-use crate::sim::world::{World, newest};
+use crate::host::Host;
+use crate::world::{World, newest};
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::SynchronousMode;
 
 /// True when time alone may have changed what is judged since the last time: a host that was suspended has
 /// just gone on, and its PostgreSQL counts as writable again; or a second primary has to be named in time.
@@ -104,7 +104,7 @@ fn is_by_hand(world: &World, state: &ClusterState) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::plan::Plan;
+    use crate::plan::Plan;
 
     /// Else it could be named too late between two events that change something, and that would be overlooked.
     #[test]

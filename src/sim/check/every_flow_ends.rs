@@ -1,6 +1,6 @@
 //! P5: no flow is in a working state without a running operation; no wait without a way out.
 use super::Checks;
-use crate::sim::host::Host;
+use crate::host::Host;
 
 /// A flow has moved on an answer: the answer must be to its present visit, not to one that was over.
 pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, now): (u64, u64)) {

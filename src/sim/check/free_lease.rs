@@ -2,12 +2,12 @@
 //!
 //! Which member that is the arbiter itself is asked, with the facts of all that answer it.
 use super::company;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::ClusterState;
-use crate::sim::facts;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::facts;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::ClusterState;
 
 /// The longest time for which an arbiter may look for a leader that is there, in ms. Where a member does not answer, it
 /// asks several times, and waits longer each time.
@@ -55,7 +55,7 @@ fn is_judged(world: &World, state: &ClusterState) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     #[test]
     fn a_lease_that_nobody_is_granted_is_told() {

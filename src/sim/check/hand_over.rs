@@ -2,12 +2,12 @@
 //!
 //! And writers wait for its stop and a few seconds at most: it stops for a candidate that receives its WAL, and waits
 //! for a short time only until a member has the rest.
-use crate::pure::cluster::command::Command;
-use crate::pure::flow::switchover::Switchover;
-use crate::pure::machine::Machine;
-use crate::pure::operation::{Operation, StopMode};
-use crate::sim::host::Host;
-use crate::sim::world::{World, newest};
+use crate::host::Host;
+use crate::world::{World, newest};
+use surus_pure::cluster::command::Command;
+use surus_pure::flow::switchover::Switchover;
+use surus_pure::machine::Machine;
+use surus_pure::operation::{Operation, StopMode};
 
 /// Polls by which a leader that has stopped finds out whether a member has everything: ten in a second, and some more
 /// than the chart `switchover` leaves time for in one state. A daemon that stands still makes none.

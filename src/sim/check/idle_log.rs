@@ -1,7 +1,7 @@
 //! HA-4: an idle cluster writes nothing. An entry that comes again and again costs a write on every member, and pushes
 //! what an operator looks for out of the lists.
-use crate::pure::cluster::Millis;
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::cluster::Millis;
 
 /// Members tell their keys soon after this real time, in ms: all of them have run for ten minutes.
 const KEYS_MS: Millis = 590_000;
@@ -19,7 +19,7 @@ pub fn written(world: &mut World) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::plan::Plan;
+    use crate::plan::Plan;
 
     #[test]
     fn an_entry_in_a_settled_cluster_is_told() {

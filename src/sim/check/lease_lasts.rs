@@ -1,9 +1,9 @@
 //! P7: while nothing is wrong, no lease runs out. Its end stops a healthy server, and clients wait for the next leader.
 use super::calm::SETTLES_MS;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::consensus::event::ConsensusEvent;
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::command::Command;
+use surus_pure::consensus::event::ConsensusEvent;
 
 /// With a slower write of the Raft log, in ms, a change of the arbiter alone may take longer than a short ttl.
 const FLUSH_MS_MAX: Millis = 50;
@@ -26,7 +26,7 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     #[test]
     fn a_lease_that_runs_out_without_a_cause_is_told() {

@@ -4,12 +4,12 @@
 //! It is no second writer in the sense of P1, as the operator has made it a primary: no promise covers
 //! its commits.
 use super::Checks;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::cluster::{Millis, NEVER};
-use crate::pure::flow::node::State;
-use crate::pure::node::situation::{LeaseStatus, Situation};
-use crate::pure::operation::Operation;
-use crate::sim::host::Host;
+use crate::host::Host;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::cluster::{Millis, NEVER};
+use surus_pure::flow::node::State;
+use surus_pure::node::situation::{LeaseStatus, Situation};
+use surus_pure::operation::Operation;
 
 /// The states of a node in which an order is carried out that ends its server.
 const ORDERED: [State; 3] = [State::Restarting, State::Rebuilding, State::Building];

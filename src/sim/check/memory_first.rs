@@ -2,7 +2,7 @@
 use raft::eraftpb::{Message, MessageType};
 
 use super::Checks;
-use crate::sim::host::Host;
+use crate::host::Host;
 
 /// An operation begins: its flow's last durable record must be the one that ordered it.
 pub fn operation_is_recorded(

@@ -44,9 +44,9 @@ use calm::Calm;
 
 use super::client::Commit;
 use super::coverage::{Met, StepWalked};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::consensus::lease::Promise;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::consensus::lease::Promise;
 
 /// A promise that was broken, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]

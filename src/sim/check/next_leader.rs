@@ -3,13 +3,13 @@
 //!
 //! A run shows the answers of one moment only. So every set of members is asked about when a lease has ended, and while
 //! one is in force as soon as fewer standbys have a commit than the log says.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::{ClusterState, Sync};
-use crate::sim::client::Commit;
-use crate::sim::facts;
-use crate::sim::host::Host;
-use crate::sim::world::{World, newest};
+use crate::client::Commit;
+use crate::facts;
+use crate::host::Host;
+use crate::world::{World, newest};
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::{ClusterState, Sync};
 
 /// Members of a cluster at most in which every set of them is asked about.
 const MEMBERS_MAX: usize = 9;

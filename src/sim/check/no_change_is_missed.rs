@@ -1,10 +1,10 @@
 //! I-SL, of logical slots: a consumer gets every change or has to begin anew, and that only where another member led
 //! meanwhile; and no copy of its slot holds WAL for ever.
-use crate::pure::postgres::lsn::Lsn;
-use crate::sim::consumer::Consumer;
-use crate::sim::host::Host;
-use crate::sim::slots::LogicalSlot;
-use crate::sim::wal::{Wal, lsn_of};
+use crate::consumer::Consumer;
+use crate::host::Host;
+use crate::slots::LogicalSlot;
+use crate::wal::{Wal, lsn_of};
+use surus_pure::postgres::lsn::Lsn;
 
 /// A change that the consumer would never get by this slot.
 pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -> Option<String> {
@@ -38,7 +38,7 @@ pub fn stands_still(host: &Host, replayed: Lsn) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::config::Decoding;
+    use surus_pure::config::Decoding;
 
     #[test]
     fn a_slot_ahead_of_its_consumer_is_told() {

@@ -1,6 +1,6 @@
 //! P4: a data directory is removed only when the leader has all of it, or the operator asked for it.
-use crate::pure::operation::{REINITIALIZE, WipePermission};
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::operation::{REINITIALIZE, WipePermission};
 
 /// The data directory of this node is about to be emptied: another copy has all of it, or the operator
 /// has asked for that by name.

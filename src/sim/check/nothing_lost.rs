@@ -1,12 +1,12 @@
 //! P2: in synchronous mode nothing acknowledged is ever lost; in asynchronous mode the loss is
 //! counted.
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::state::{Lease, Purpose};
-use crate::pure::consensus::Consensus;
-use crate::sim::client::Commit;
-use crate::sim::host::Host;
-use crate::sim::wal::{RECORD_BYTES, Wal, lsn_of};
-use crate::sim::world::World;
+use crate::client::Commit;
+use crate::host::Host;
+use crate::wal::{RECORD_BYTES, Wal, lsn_of};
+use crate::world::World;
+use surus_pure::cluster::last_leader::LastLeader;
+use surus_pure::cluster::state::{Lease, Purpose};
+use surus_pure::consensus::Consensus;
 
 /// The log says that all but `quorum` of these standbys hold each acknowledged commit. Where another
 /// copy lies by now, it cannot be counted on.

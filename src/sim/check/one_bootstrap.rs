@@ -1,8 +1,8 @@
 //! P3: a scope is founded once and initialised at most once.
 use super::Checks;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::consensus::founding::FoundingRecord;
 
 /// A node writes a new founding record. A vote is given once: it moves only from oneself to a lower
 /// address, or away from a founder that stands behind another one, so that it can never found. And a

@@ -1,7 +1,7 @@
 //! Every member has the same state behind the same entry (CON-17, CON-25): each decides by its own.
 use super::Checks;
-use crate::pure::cluster::state::ClusterState;
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::cluster::state::ClusterState;
 
 /// A node is the first to have applied this much.
 pub fn reached(checks: &mut Checks, state: ClusterState) {

@@ -1,6 +1,6 @@
 //! P2: no two leaders begin the same timeline. Members and archives tell histories apart by its number: what the one
 //! wrote would pass for the other's.
-use crate::sim::world::World;
+use crate::world::World;
 
 /// This server begins a timeline, by order of Surus. What a person or another site begins is theirs.
 pub fn begins(world: &mut World, at: usize, timeline: u32) {
@@ -17,7 +17,7 @@ pub fn begins(world: &mut World, at: usize, timeline: u32) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     #[test]
     fn a_timeline_that_is_begun_twice_is_told() {

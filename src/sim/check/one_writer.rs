@@ -4,10 +4,10 @@
 //! its holder's guard lets PostgreSQL live is a second writer that only waits for a partition; so is a writable
 //! PostgreSQL without an armed guard; and a grant while an older guard may still let
 //! its PostgreSQL live is one that was merely not fast enough.
-use crate::pure::cluster::command::Command;
-use crate::pure::consensus::event::ConsensusEvent;
-use crate::sim::host::Host;
-use crate::sim::world::{World, newest};
+use crate::host::Host;
+use crate::world::{World, newest};
+use surus_pure::cluster::command::Command;
+use surus_pure::consensus::event::ConsensusEvent;
 
 /// The error of clocks that show whole milliseconds, in ms.
 const ROUNDING_MS: u64 = 2;

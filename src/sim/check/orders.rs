@@ -4,11 +4,11 @@
 //! while no lease was in force may give the lease to a member that lags too much. An exchange never may: its
 //! candidate has received everything, or it is an ordinary decision. So is the limit itself, which may change
 //! in the entry before a grant or in the one behind it.
-use crate::pure::cluster::command::Command;
-use crate::pure::consensus::Consensus;
-use crate::pure::consensus::event::ConsensusEvent;
-use crate::pure::consensus::io::Output;
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::cluster::command::Command;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::event::ConsensusEvent;
+use surus_pure::consensus::io::Output;
 
 /// The grant that a node applied last, whether its lease is in force, and the WAL in bytes that the next
 /// leader may lack.
@@ -65,8 +65,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::state::{Decision, Purpose};
-    use crate::sim::plan::Plan;
+    use crate::plan::Plan;
+    use surus_pure::cluster::state::{Decision, Purpose};
 
     /// A setting that changes just behind a grant is often applied with it.
     #[test]

@@ -3,11 +3,11 @@
 //! After a restart the record on the disk is all that is known of it. So that lies there before the answer leaves, and
 //! for as long as the leader may count on the answer.
 use super::Checks;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::lease::Promise;
-use crate::pure::consensus::message::PeerMessage;
-use crate::sim::host::Host;
+use crate::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::lease::Promise;
+use surus_pure::consensus::message::PeerMessage;
 
 /// A message leaves at this time of the host's clock. One with a promise counts from now on.
 pub fn message_leaves(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
@@ -35,8 +35,8 @@ pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingReco
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::plan::Plan;
-    use crate::sim::rng::Rng;
+    use crate::plan::Plan;
+    use crate::rng::Rng;
 
     fn kept(epoch: u64, ttl_ms: Millis) -> FoundingRecord {
         let promise = Some(Promise { epoch, ttl_ms });

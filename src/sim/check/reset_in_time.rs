@@ -3,10 +3,10 @@
 //!
 //! In the moment in which a suspended host goes on, its PostgreSQL may be writable before the guard has woken.
 //! That is excused elsewhere because of this.
-use crate::pure::cluster::state::Lease;
-use crate::sim::context::Context;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::context::Context;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::state::Lease;
 
 /// The device resets this machine now: the deadline of the guard must have passed, which each renewal moves.
 pub fn reset(host: &Host, ctx: &Context) -> Option<String> {

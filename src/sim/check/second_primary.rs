@@ -3,10 +3,10 @@
 //! What is named is what `ctl list`, `GET /cluster`, metrics and the log show: they ask the same function.
 use std::collections::BTreeSet;
 
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::patroni::pause::beside_the_leader;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::patroni::pause::beside_the_leader;
 
 /// Two beats, with the way of a message, in ms.
 const NAMED_MS: Millis = 2_500;

@@ -1,9 +1,9 @@
 //! I-QC: outside strict mode, a primary does not keep a synchronous standby that has gone silent.
-use crate::pure::cluster::Millis;
-use crate::pure::config::SynchronousMode;
-use crate::pure::flow::node::State;
-use crate::pure::postgres::sync_names;
-use crate::sim::world::World;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::config::SynchronousMode;
+use surus_pure::flow::node::State;
+use surus_pure::postgres::sync_names;
 
 /// The time within which an idle primary must react to an expired report, in ms.
 const REACTION_MS: Millis = 2_000;

@@ -1,8 +1,8 @@
 //! P7: what is well stays so. In a settled cluster no server is stopped, and no session ended with it, without a cause.
 use super::Checks;
-use crate::pure::cluster::Millis;
-use crate::pure::operation::Operation;
-use crate::sim::host::Host;
+use crate::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::operation::Operation;
 
 /// An operation begins at this real time.
 pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation, now: Millis) {
@@ -17,9 +17,9 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::operation::StopMode;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::check::calm::Calm;
+    use crate::made_up::quiet_cluster;
+    use surus_pure::operation::StopMode;
 
     #[test]
     fn a_server_that_is_stopped_in_a_settled_cluster_is_told() {

@@ -2,10 +2,10 @@
 //!
 //! It counts from the first commit on that waited for a standby under this configuration: until then the setting may
 //! still be on its way to PostgreSQL. With every change of the configuration, and every start, it begins anew.
-use crate::pure::config::SynchronousMode;
-use crate::pure::flow::node::State;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::config::SynchronousMode;
+use surus_pure::flow::node::State;
 
 /// A server has just acknowledged commits; `is_held`: synchronous standbys have said that they have them.
 pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {

@@ -3,12 +3,12 @@
 //! No status shows that. A replica may stream for months, and be refused when it is needed: because of a set that does
 //! not name it, of a copy that the log does not know, or of what a person did long ago.
 use super::calm::is_next_second;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::config::Dynamic;
-use crate::sim::facts;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::facts;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::config::Dynamic;
 
 /// A limit of the lag below this, in bytes, keeps all replicas from leading at times.
 const LAG_BYTES_MIN: u64 = 1 << 20;
@@ -46,9 +46,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::config::Tags;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::check::calm::Calm;
+    use crate::made_up::quiet_cluster;
+    use surus_pure::config::Tags;
 
     #[test]
     fn replicas_of_which_none_may_lead_are_told() {

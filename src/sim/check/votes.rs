@@ -1,7 +1,7 @@
 //! P7: a settled cluster has all the votes that it may have, and none of a member that is no more. Else that shows with
 //! the next failure only, when no majority is left.
-use crate::sim::host::Host;
-use crate::sim::world::{World, newest};
+use crate::host::Host;
+use crate::world::{World, newest};
 
 /// The first vote that is missing, or that is no member's.
 pub fn wrong_vote(world: &World) -> Option<String> {
@@ -24,10 +24,10 @@ pub fn wrong_vote(world: &World) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::check::calm::Calm;
-    use crate::sim::made_up::quiet_cluster;
-    use crate::sim::plan::Plan;
-    use crate::sim::rng::Rng;
+    use crate::check::calm::Calm;
+    use crate::made_up::quiet_cluster;
+    use crate::plan::Plan;
+    use crate::rng::Rng;
 
     #[test]
     fn a_member_without_a_vote_and_a_vote_without_a_member_are_told() {

@@ -6,17 +6,17 @@
 //! of a client follow from its own history, not from what other nodes have heard of it.
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::slots::holds;
-use crate::pure::cluster::sql_facts::Slot;
-use crate::pure::cluster::state::CopyId;
-use crate::pure::node::slots::Node;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::slot::slot_name;
-use crate::sim::host::Host;
-use crate::sim::slots::Slots;
-use crate::sim::wal::lsn_of;
-use crate::sim::world::World;
+use crate::host::Host;
+use crate::slots::Slots;
+use crate::wal::lsn_of;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::slots::holds;
+use surus_pure::cluster::sql_facts::Slot;
+use surus_pure::cluster::state::CopyId;
+use surus_pure::node::slots::Node;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::slot::slot_name;
 
 /// One round of the housekeeping, before anything is done.
 pub struct Round<'a> {
@@ -214,7 +214,7 @@ fn named<'a>(slots: &'a [Slot], name: &str) -> Option<&'a Slot> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::slots::Step;
+    use surus_pure::cluster::slots::Step;
 
     #[test]
     fn what_a_round_may_not_do_to_a_slot_is_told() {

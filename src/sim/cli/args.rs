@@ -7,8 +7,8 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
-use crate::pure::problem::{Problem, problem};
-use crate::sim::fault::draw::{ADDED, DRAWN};
+use crate::fault::draw::{ADDED, DRAWN};
+use surus_pure::problem::{Problem, problem};
 
 /// `surus sim …`
 #[derive(Args, Debug)]

@@ -4,11 +4,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::output::{AGAIN, print_line};
 use super::scenarios::stories;
-use crate::pure::problem::Problem;
-use crate::sim::corpus::{Corpus, text};
-use crate::sim::plan::{Plan, Wanted};
-use crate::sim::run;
-use crate::sim::seeds::Outcome;
+use crate::corpus::{Corpus, text};
+use crate::plan::{Plan, Wanted};
+use crate::run;
+use crate::seeds::Outcome;
+use surus_pure::problem::Problem;
 
 /// The corpus of a folder, and the stories there that have not been told since.
 pub struct Kept<'a> {

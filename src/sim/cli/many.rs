@@ -11,10 +11,10 @@ use super::failure;
 use super::kept::Kept;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
 use super::scenarios::stories;
-use crate::sim::coverage::{StepWalked, reach};
-use crate::sim::plan::{Plan, Wanted};
-use crate::sim::run::{self, Failure, Summary};
-use crate::sim::seeds::{self, Outcome};
+use crate::coverage::{StepWalked, reach};
+use crate::plan::{Plan, Wanted};
+use crate::run::{self, Failure, Summary};
+use crate::seeds::{self, Outcome};
 
 /// The sum of all runs so far.
 #[derive(Default)]

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use super::args::SimArgs;
-use crate::sim::coverage::{StepWalked, reach};
-use crate::sim::plan::Plan;
-use crate::sim::{run, walked};
+use crate::coverage::{StepWalked, reach};
+use crate::plan::Plan;
+use crate::{run, walked};
 
 /// Prints a line; a reader that has gone has what it wanted.
 macro_rules! print_line {
     ($($text:tt)*) => {
-        $crate::sim::cli::output::line(&format!($($text)*))
+        $crate::cli::output::line(&format!($($text)*))
     };
 }
-pub(in crate::sim) use print_line;
+pub(crate) use print_line;
 
 /// Prints one line to standard output.
 pub fn line(text: &str) {

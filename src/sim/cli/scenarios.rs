@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use super::args::SimArgs;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
-use crate::pure::problem::{Problem, problem};
-use crate::sim::coverage::StepWalked;
-use crate::sim::plan::Plan;
-use crate::sim::run::Summary;
-use crate::sim::scenario::Scenario;
+use crate::coverage::StepWalked;
+use crate::plan::Plan;
+use crate::run::Summary;
+use crate::scenario::Scenario;
+use surus_pure::problem::{Problem, problem};
 
 /// Runs a scenario file, or all of a directory; the exit code.
 pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {

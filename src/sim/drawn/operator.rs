@@ -1,9 +1,9 @@
 //! The operator in a drawn plan: restarts, copies, orders for another leader, pauses, settings.
-use crate::pure::cluster::Millis;
-use crate::sim::fault::draw;
-use crate::sim::fault::{Fault, Target};
-use crate::sim::plan::Plan;
-use crate::sim::rng::Rng;
+use crate::fault::draw;
+use crate::fault::{Fault, Target};
+use crate::plan::Plan;
+use crate::rng::Rng;
+use surus_pure::cluster::Millis;
 
 impl Plan {
     /// In three of four seeds the operator restarts a server, or asks for a copy and cancels it; or
@@ -140,7 +140,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::plan::Wanted;
+    use crate::plan::Wanted;
 
     #[test]
     fn members_change_only_where_that_is_asked_for() {

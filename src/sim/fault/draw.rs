@@ -1,9 +1,9 @@
 //! Single faults from randomness.
 use super::{Fault, Tag, Target};
-use crate::pure::cluster::Millis;
-use crate::sim::disk::JournalFate;
-use crate::sim::rng::Rng;
-use crate::sim::settings::Settings;
+use crate::disk::JournalFate;
+use crate::rng::Rng;
+use crate::settings::Settings;
+use surus_pure::cluster::Millis;
 
 /// One fault of these kinds, of any kind where none is named.
 pub fn draw_of(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {

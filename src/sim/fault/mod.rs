@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::disk::JournalFate;
 use super::settings::Settings;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 pub mod draw;
 mod tag;

@@ -2,8 +2,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::pure::config::Tags;
-use crate::sim::rng::Rng;
+use crate::rng::Rng;
+use surus_pure::config::Tags;
 
 /// The only tag that the file has from then on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

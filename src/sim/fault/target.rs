@@ -1,8 +1,8 @@
 //! The node that a fault hits: by its number, or by its role when the fault begins.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::problem::{Problem, problem};
-use crate::sim::rng::Rng;
+use crate::rng::Rng;
+use surus_pure::problem::{Problem, problem};
 
 /// The node that a fault hits; in a scenario file `leader`, `arbiter`, or a node, `n0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,16 +1,16 @@
 //! Values for flows, from bytes: few names and numbers, so that what belongs together is met often.
 use super::bytes::Bytes;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::cluster::remote::RemoteRelation;
-use crate::pure::cluster::state::{FailoverRequest, Status, Sync};
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::node::situation::{HandOver, LeaseStatus, OperatorRequests, Situation};
-use crate::pure::operation::{
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::remote::RemoteRelation;
+use surus_pure::cluster::state::{FailoverRequest, Status, Sync};
+use surus_pure::cluster::sync::SyncStep;
+use surus_pure::node::situation::{HandOver, LeaseStatus, OperatorRequests, Situation};
+use surus_pure::operation::{
     Inspection, Method, Offer, OfferKind, Ran, ReinitOptions, RejoinRules, Release, Remote, Report,
     Source, StartAs, StartFault, StopMode, WipePermission,
 };
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::target::RecoveryEnd;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::target::RecoveryEnd;
 
 pub fn name(b: &mut Bytes) -> String {
     b.one_of(&["n1", "n2", "n3", ""]).to_owned()

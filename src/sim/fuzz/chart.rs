@@ -1,7 +1,7 @@
 //! Any text is a chart or a list of faults; a chart that was accepted can be drawn and walked.
 use super::bytes::Bytes;
-use crate::pure::chart::step::{self, Interpreter};
-use crate::pure::chart::{Chart, Trigger, draw};
+use surus_pure::chart::step::{self, Interpreter};
+use surus_pure::chart::{Chart, Trigger, draw};
 
 const STEPS_MAX: usize = 40;
 

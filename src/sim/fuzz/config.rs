@@ -3,11 +3,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::pure::cluster::merge::merge;
-use crate::pure::config::{Config, Dynamic, effective, load};
-use crate::pure::patroni::dynamic;
-use crate::pure::postgres::settings::{Server, conf_text, parameters};
-use crate::pure::postgres::version::Version;
+use surus_pure::cluster::merge::merge;
+use surus_pure::config::{Config, Dynamic, effective, load};
+use surus_pure::patroni::dynamic;
+use surus_pure::postgres::settings::{Server, conf_text, parameters};
+use surus_pure::postgres::version::Version;
 
 /// YAML, then a zero byte, then `NAME=value` lines of the environment.
 pub fn file(bytes: &[u8]) {
@@ -33,7 +33,7 @@ fn use_it(config: &Config) {
     }
 }
 
-fn render(settings: &crate::pure::config::PostgresSettings) {
+fn render(settings: &surus_pure::config::PostgresSettings) {
     let control = BTreeMap::from([("max_connections".to_owned(), "100".to_owned())]);
     for (version, standby) in [(90_600, false), (180_000, true)] {
         let rendered = parameters(&Server {

@@ -8,19 +8,19 @@ use serde_json::Value;
 use super::Memory;
 use super::arbitrary;
 use super::bytes::Bytes;
-use crate::pure::chart::{Name, Names};
-use crate::pure::flow::bootstrap::{Bootstrap, Limits};
-use crate::pure::flow::cluster_init::ClusterInit;
-use crate::pure::flow::demote::Demote;
-use crate::pure::flow::node::Node;
-use crate::pure::flow::promote::Promote;
-use crate::pure::flow::rejoin::Rejoin;
-use crate::pure::flow::replica_build::ReplicaBuild;
-use crate::pure::flow::restart::Restart;
-use crate::pure::flow::standby_leader::StandbyLeader;
-use crate::pure::flow::switchover::Switchover;
-use crate::pure::machine::any::Occurrence;
-use crate::pure::machine::{Effect, Flow, FollowsSituation, Input, Machine, Record};
+use surus_pure::chart::{Name, Names};
+use surus_pure::flow::bootstrap::{Bootstrap, Limits};
+use surus_pure::flow::cluster_init::ClusterInit;
+use surus_pure::flow::demote::Demote;
+use surus_pure::flow::node::Node;
+use surus_pure::flow::promote::Promote;
+use surus_pure::flow::rejoin::Rejoin;
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::flow::restart::Restart;
+use surus_pure::flow::standby_leader::StandbyLeader;
+use surus_pure::flow::switchover::Switchover;
+use surus_pure::machine::any::Occurrence;
+use surus_pure::machine::{Effect, Flow, FollowsSituation, Input, Machine, Record};
 
 /// The first byte is the flow, the next are what it knows, the rest is what happens to it.
 pub fn inputs(bytes: &[u8]) {

@@ -1,11 +1,11 @@
 //! What a journal holds: records of this version, of another one, or damaged ones that still parse.
 use super::bytes::Bytes;
 use super::flows::resumed;
-use crate::pure::chart::{Name, Names};
-use crate::pure::flow::any;
-use crate::pure::machine::{FollowsSituation, Record};
-use crate::pure::node::situation::Situation;
-use crate::pure::operation::FlowInput;
+use surus_pure::chart::{Name, Names};
+use surus_pure::flow::any;
+use surus_pure::machine::{FollowsSituation, Record};
+use surus_pure::node::situation::Situation;
+use surus_pure::operation::FlowInput;
 
 /// The first byte is the flow; then the record's JSON, and, behind a zero byte, what happens next.
 pub fn record(bytes: &[u8]) {

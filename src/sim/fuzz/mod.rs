@@ -5,7 +5,7 @@
 //! host parses is in `host::fuzz`. Inputs that once broke something stay in `fuzz/corpus/`.
 use std::io;
 
-use crate::pure::machine::{Flow, Input, Journal, Record};
+use surus_pure::machine::{Flow, Input, Journal, Record};
 
 pub mod arbitrary;
 pub mod bytes;

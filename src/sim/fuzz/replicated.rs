@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::bytes::Bytes;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::state::{ClusterState, DECISIONS_MAX};
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::io::Proposal;
-use crate::pure::consensus::message::{Genesis, PeerMessage};
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::{ClusterState, DECISIONS_MAX};
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::io::Proposal;
+use surus_pure::consensus::message::{Genesis, PeerMessage};
 
 /// Pieces: a snapshot's JSON, then one command or proposal each.
 pub fn state(bytes: &[u8]) {

@@ -3,20 +3,20 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-use crate::pure::config::{Config, Dynamic, load};
-use crate::pure::dump;
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::patroni::switchover::{self, Action};
-use crate::pure::patroni::{
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
+use surus_pure::config::{Config, Dynamic, load};
+use surus_pure::dump;
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::patroni::switchover::{self, Action};
+use surus_pure::patroni::{
     basic_auth, cluster, dynamic, failsafe, health, json, keys, metrics, probe, reinit, restart,
     standby, status,
 };
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::{PgState, Role};
-use crate::pure::view::{Heard, LeaseView, LocalView, RaftView, View};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::view::{Heard, LeaseView, LocalView, RaftView, View};
 
 const NOW: u64 = 1_000_000;
 const NOW_EPOCH_S: u64 = 1_795_332_227;

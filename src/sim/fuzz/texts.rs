@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use super::bytes::Bytes;
-use crate::pure::cluster::handover::Token;
-use crate::pure::patroni::{quantity, restart, schedule};
-use crate::pure::postgres::hba_login::{self, Login, Way};
-use crate::pure::postgres::history::{self, Left, Lineage};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::target::{self, RecoveryEnd};
-use crate::pure::postgres::version::Version;
-use crate::pure::postgres::wal_e::{self, Limits};
-use crate::pure::postgres::{
+use surus_pure::cluster::handover::Token;
+use surus_pure::patroni::{quantity, restart, schedule};
+use surus_pure::postgres::hba_login::{self, Login, Way};
+use surus_pure::postgres::history::{self, Left, Lineage};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::target::{self, RecoveryEnd};
+use surus_pure::postgres::version::Version;
+use surus_pure::postgres::wal_e::{self, Limits};
+use surus_pure::postgres::{
     backup_label, conninfo, control, hba, postmaster_pid, progress, recovery, settings, slot,
     sync_names, wal,
 };

@@ -1,10 +1,10 @@
 //! PostgreSQL of one host under its guard: the deadline that both follow, and how the server ends.
 use super::Host;
-use crate::pure::cluster::Millis;
-use crate::pure::watchdog::{Step, step};
-use crate::sim::context::Context;
-use crate::sim::event::DaemonEvent;
-use crate::sim::watchdog::Watchdog;
+use crate::context::Context;
+use crate::event::DaemonEvent;
+use crate::watchdog::Watchdog;
+use surus_pure::cluster::Millis;
+use surus_pure::watchdog::{Step, step};
 
 impl Host {
     /// Ends every process of PostgreSQL, for whatever reason.

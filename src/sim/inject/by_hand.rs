@@ -2,11 +2,11 @@
 //!
 //! Absent on purpose: a former primary beside the leader, as a standby that is promoted by hand is a second primary,
 //! too; and a leader whose guard has ended with its host.
-use crate::pure::flow::node::State;
-use crate::sim::context::Context;
-use crate::sim::host::Host;
-use crate::sim::postmaster;
-use crate::sim::world::World;
+use crate::context::Context;
+use crate::host::Host;
+use crate::postmaster;
+use crate::world::World;
+use surus_pure::flow::node::State;
 
 /// Starts a server as what it was, on the leader or on a standby. Nothing is done where its node does not rest, or does
 /// not know of the pause.

@@ -3,20 +3,20 @@
 //!
 //! Surus survives the loss of one disk at a time. What it does not promise to survive is not injected:
 //! each function first finds out whether the cluster can lose this now.
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::consensus::group::Group;
-use crate::pure::flow::node::{Node as NodeFlow, State};
-use crate::pure::machine::Flow;
-use crate::sim::consensus::propose;
-use crate::sim::data_directory::Data;
-use crate::sim::disk::Disk;
-use crate::sim::event::{Event, HostEvent};
-use crate::sim::fault::Fault;
-use crate::sim::foreign;
-use crate::sim::host::{Host, key_of};
-use crate::sim::network::addr_of;
-use crate::sim::world::{World, newest};
+use crate::consensus::propose;
+use crate::data_directory::Data;
+use crate::disk::Disk;
+use crate::event::{Event, HostEvent};
+use crate::fault::Fault;
+use crate::foreign;
+use crate::host::{Host, key_of};
+use crate::network::addr_of;
+use crate::world::{World, newest};
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::command::Command;
+use surus_pure::consensus::group::Group;
+use surus_pure::flow::node::{Node as NodeFlow, State};
+use surus_pure::machine::Flow;
 
 /// The time from the loss of a host to the removal of its member, in ms.
 const REMOVED_AFTER_MS: Millis = 3000;

@@ -1,14 +1,14 @@
 //! Members that run, and what the operator does to them: one is removed, another gets a new address.
 use super::hosts::{is_removed, may_lose_state, wipe_state};
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::consensus::io::Input;
-use crate::sim::consensus::{feed, propose};
-use crate::sim::event::{Event, HostEvent};
-use crate::sim::fault::{Fault, Target};
-use crate::sim::host::Host;
-use crate::sim::network::next_addr_of;
-use crate::sim::world::World;
+use crate::consensus::{feed, propose};
+use crate::event::{Event, HostEvent};
+use crate::fault::{Fault, Target};
+use crate::host::Host;
+use crate::network::next_addr_of;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::command::Command;
+use surus_pure::consensus::io::Input;
 
 /// The time after which the operator looks whether it is done, in ms.
 const LOOKS_AGAIN_MS: Millis = 3_000;

@@ -10,7 +10,7 @@ use super::disk::JournalFate;
 use super::event::{Event, HostEvent};
 use super::fault::{Fault, Tag, Target};
 use super::world::World;
-use crate::pure::cluster::Millis;
+use surus_pure::cluster::Millis;
 
 /// Lets a fault begin, or end.
 pub fn inject(world: &mut World, fault: Fault) {

@@ -3,21 +3,21 @@ use serde_json::{Value, json};
 
 use super::hosts::may_lose_state;
 use super::resume::must_lead_first;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::{FailoverRequest, Order};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::flow::node::State;
-use crate::pure::node::situation::OperatorRequests;
-use crate::sim::consensus::propose;
-use crate::sim::context::Context;
-use crate::sim::event::{Event, HostEvent};
-use crate::sim::fault::{Fault, Tag};
-use crate::sim::host::Host;
-use crate::sim::plan::standby_section;
-use crate::sim::postgres::ByHand;
-use crate::sim::settings::Settings;
-use crate::sim::situation::wall_clock;
-use crate::sim::world::{World, newest};
+use crate::consensus::propose;
+use crate::context::Context;
+use crate::event::{Event, HostEvent};
+use crate::fault::{Fault, Tag};
+use crate::host::Host;
+use crate::plan::standby_section;
+use crate::postgres::ByHand;
+use crate::settings::Settings;
+use crate::situation::wall_clock;
+use crate::world::{World, newest};
+use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::{FailoverRequest, Order};
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::flow::node::State;
+use surus_pure::node::situation::OperatorRequests;
 
 /// The time from the end of the faults until the operator checks the cluster, in ms.
 const CHECKS_AFTER_MS: Millis = 20_000;

@@ -1,11 +1,11 @@
 //! The answer to an operator who ends a pause: beside a second primary it is refused until that is named.
 use serde_json::json;
 
-use crate::pure::patroni::pause::{may_resume, second_primaries};
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::view::LocalView;
-use crate::sim::rest::CONFIG;
-use crate::sim::world::World;
+use crate::rest::CONFIG;
+use crate::world::World;
+use surus_pure::patroni::pause::{may_resume, second_primaries};
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::view::LocalView;
 
 /// Asks this node for the end of the pause, as `ctl resume` does: first without a name, then with the names of all
 /// second primaries. Where that is refused, too, the answer is the one that has to lead first.

@@ -3,11 +3,11 @@
 //! In an exchange the operator takes the section out, the other site follows us, and later it is the other
 //! way round again. Every command is given once: one that comes twice, and late, would contradict the next.
 use super::operator::{remove_section, write_section};
-use crate::pure::cluster::Millis;
-use crate::pure::flow::node::State;
-use crate::sim::event::Event;
-use crate::sim::remote_site::{Change, REMOTE, RemoteSite};
-use crate::sim::world::{REMOTE_WRITE_MS, World, newest};
+use crate::event::Event;
+use crate::remote_site::{Change, REMOTE, RemoteSite};
+use crate::world::{REMOTE_WRITE_MS, World, newest};
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::State;
 
 /// The time after the end of the faults at which an edit of before may still arrive, in ms.
 const LATE_EDIT_MS: Millis = 40_000;

@@ -1,13 +1,13 @@
 //! The operations that create a cluster: initdb or a restore, its script and roles, its seal.
 use super::{data_directory, replica};
-use crate::pure::flow::bootstrap::INITDB;
-use crate::pure::operation::Report;
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::data_directory::{Cluster, Data};
-use crate::sim::host::Host;
-use crate::sim::wal::Wal;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::data_directory::{Cluster, Data};
+use crate::host::Host;
+use crate::wal::Wal;
+use surus_pure::flow::bootstrap::INITDB;
+use surus_pure::operation::Report;
 
 /// The first system identifier of a created cluster, less one.
 const CREATED: u64 = 7_000_000;

@@ -1,13 +1,13 @@
 //! `ClearDataDirectory` and `MoveDataDirectoryAside`; and the cluster to which a data directory belongs.
-use crate::pure::cluster::Millis;
-use crate::pure::node::clearing::{Clearing, LEADER_MS_MAX};
-use crate::pure::operation::{Report, WipePermission};
-use crate::sim::check::no_good_copy_dies;
-use crate::sim::context::Context;
-use crate::sim::daemon::{Progress, Work};
-use crate::sim::data_directory::Data;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::check::no_good_copy_dies;
+use crate::context::Context;
+use crate::daemon::{Progress, Work};
+use crate::data_directory::Data;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::node::clearing::{Clearing, LEADER_MS_MAX};
+use surus_pure::operation::{Report, WipePermission};
 
 /// The time between two looks at a leader that does not accept writes yet, in ms.
 const LEADER_LOOK_MS: Millis = 1_000;
@@ -69,7 +69,7 @@ pub fn take_as_ours(host: &mut Host, ctx: &mut Context) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     /// By the daemon's own rule: else no story would show what becomes of a node that has to keep its copy.
     #[test]

@@ -1,10 +1,10 @@
 //! `ArmGuard` and `DisarmGuard`.
-use crate::pure::guard::Grant;
-use crate::pure::operation::Report;
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done, Failed};
-use crate::sim::guard::GuardProcess;
-use crate::sim::host::Host;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done, Failed};
+use crate::guard::GuardProcess;
+use crate::host::Host;
+use surus_pure::guard::Grant;
+use surus_pure::operation::Report;
 
 pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     let (local, life) = (host.local(ctx), ctx.fresh());

@@ -1,7 +1,7 @@
 //! `InspectNode`: what lies there, what runs, and what an earlier life has left.
-use crate::pure::operation::{Inspection, Report};
-use crate::sim::daemon::Progress;
-use crate::sim::host::Host;
+use crate::daemon::Progress;
+use crate::host::Host;
+use surus_pure::operation::{Inspection, Report};
 
 pub fn inspect(host: &mut Host) -> Progress {
     let postgres = &mut host.postgres;

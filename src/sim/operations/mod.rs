@@ -25,9 +25,9 @@ use super::event::DaemonEvent;
 use super::host::Host;
 use super::postmaster;
 use super::world::World;
-use crate::pure::machine::any::Answer;
-use crate::pure::operation::{Operation, Report};
-use crate::pure::problem::Problem;
+use surus_pure::machine::any::Answer;
+use surus_pure::operation::{Operation, Report};
+use surus_pure::problem::Problem;
 
 /// The time between two polls of an operation that hangs, in ms.
 const HANGS_MS: u64 = 200;

@@ -1,11 +1,11 @@
 //! `Rewind`.
 use super::rewind::other_history;
-use crate::pure::operation::{Report, Source};
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::replication::{answering, copy_of};
-use crate::sim::slots::Slots;
-use crate::sim::world::World;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::replication::{answering, copy_of};
+use crate::slots::Slots;
+use crate::world::World;
+use surus_pure::operation::{Report, Source};
 
 /// Nothing can be tried, and the data are as they were. A rewind from the other site is not simulated: it fails.
 fn without_source(source: &Source) -> Progress {
@@ -50,7 +50,7 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     /// A standby has our timeline from us, and pg_rewind goes on beside it, as in production.
     #[test]

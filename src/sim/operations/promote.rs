@@ -1,16 +1,16 @@
 //! `Promote` and `RunPrePromote`.
 use super::data_directory::take_as_ours;
 use super::start_stop::names_of_a_standby;
-use crate::pure::cluster::promotion::has_led_before;
-use crate::pure::cluster::sync::STRICT_PLACEHOLDER;
-use crate::pure::guard::{awaits_lease, covers};
-use crate::pure::operation::Report;
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::event::HostEvent;
-use crate::sim::host::Host;
-use crate::sim::logical_slots::lead_on;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::event::HostEvent;
+use crate::host::Host;
+use crate::logical_slots::lead_on;
+use surus_pure::cluster::promotion::has_led_before;
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::guard::{awaits_lease, covers};
+use surus_pure::operation::Report;
 
 pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();
@@ -115,8 +115,8 @@ pub fn run_pre_promote(host: &mut Host, ctx: &mut Context) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::guard::GuardProcess;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::guard::GuardProcess;
+    use crate::made_up::quiet_cluster;
 
     /// As in production, where a daemon that has just come back learns of its lease by the next renewal.
     #[test]

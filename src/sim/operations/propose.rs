@@ -1,19 +1,19 @@
 //! The operations of which the log decides: `Propose`, `GiveUpVote` and `AwaitReceived`. Its outcome reaches
 //! the flow by the ticket.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::readiness::Readiness;
-use crate::pure::cluster::received::receiver;
-use crate::pure::consensus::io::{Input, PROPOSE_MS_MAX};
-use crate::pure::operation::Report;
-use crate::pure::postgres::lsn::Lsn;
-use crate::sim::check::{hand_over, one_bootstrap};
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::event::DaemonEvent;
-use crate::sim::host::Host;
-use crate::sim::world::World;
+use crate::check::{hand_over, one_bootstrap};
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::event::DaemonEvent;
+use crate::host::Host;
+use crate::world::World;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::command::Command;
+use surus_pure::cluster::readiness::Readiness;
+use surus_pure::cluster::received::receiver;
+use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
+use surus_pure::operation::Report;
+use surus_pure::postgres::lsn::Lsn;
 
 /// Proposes a command, and again after a while: "no quorum" is no outcome.
 pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {

@@ -1,10 +1,10 @@
 //! `AwaitRecovery` and `CheckTarget`: the restored server leaves recovery by itself, at its target.
-use crate::pure::operation::Report;
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::event::HostEvent;
-use crate::sim::host::Host;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::event::HostEvent;
+use crate::host::Host;
+use surus_pure::operation::Report;
 
 pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();

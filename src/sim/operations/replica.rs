@@ -1,14 +1,14 @@
 //! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay` and
 //! `ExamineCopy`.
-use crate::pure::operation::{Report, Source, StartFault};
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::data_directory::{Cluster, Data};
-use crate::sim::host::Host;
-use crate::sim::remote_site::REMOTE;
-use crate::sim::replication::{answering, copy_of, needs_more_wal, node_of};
-use crate::sim::world::World;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::data_directory::{Cluster, Data};
+use crate::host::Host;
+use crate::remote_site::REMOTE;
+use crate::replication::{answering, copy_of, needs_more_wal, node_of};
+use crate::world::World;
+use surus_pure::operation::{Report, Source, StartFault};
 
 /// Copies in a thousand that need WAL of their source before they are consistent.
 const UNRIPE: u64 = 400;

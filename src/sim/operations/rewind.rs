@@ -1,22 +1,22 @@
 //! `CheckDivergence`.
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::loss::{Found, Loss, parted};
-use crate::pure::cluster::remote::leader_lacks_timeline;
-use crate::pure::consensus::io::Input;
-use crate::pure::operation::{Report, Source};
-use crate::pure::postgres::history::{
+use crate::check::nothing_lost;
+use crate::daemon::Progress::{self, Done};
+use crate::data_directory::Cluster;
+use crate::event::DaemonEvent;
+use crate::facts::{self, of_remote, sql};
+use crate::host::Host;
+use crate::remote_site::REMOTE;
+use crate::replication::{answering, copy_of};
+use crate::wal::RECORD_BYTES;
+use crate::world::World;
+use surus_pure::cluster::command::Command;
+use surus_pure::cluster::loss::{Found, Loss, parted};
+use surus_pure::cluster::remote::leader_lacks_timeline;
+use surus_pure::consensus::io::Input;
+use surus_pure::operation::{Report, Source};
+use surus_pure::postgres::history::{
     Divergence, Left, Lineage, divergence, namesake, wrote_beside,
 };
-use crate::sim::check::nothing_lost;
-use crate::sim::daemon::Progress::{self, Done};
-use crate::sim::data_directory::Cluster;
-use crate::sim::event::DaemonEvent;
-use crate::sim::facts::{self, of_remote, sql};
-use crate::sim::host::Host;
-use crate::sim::remote_site::REMOTE;
-use crate::sim::replication::{answering, copy_of};
-use crate::sim::wal::RECORD_BYTES;
-use crate::sim::world::World;
 
 pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progress {
     let host = &world.hosts[at];
@@ -114,7 +114,7 @@ fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_another: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::{quiet_cluster, quiet_standby_cluster};
+    use crate::made_up::{quiet_cluster, quiet_standby_cluster};
 
     /// Both were promoted by hand at one position, and the leader has begun the next timeline since.
     #[test]

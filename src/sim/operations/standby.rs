@@ -2,11 +2,11 @@
 //! none.
 use super::data_directory::take_as_ours;
 use super::start_stop;
-use crate::pure::operation::{Report, Source, StartAs};
-use crate::sim::daemon::{Progress, Work};
-use crate::sim::observer;
-use crate::sim::replication::node_of;
-use crate::sim::world::World;
+use crate::daemon::{Progress, Work};
+use crate::observer;
+use crate::replication::node_of;
+use crate::world::World;
+use surus_pure::operation::{Report, Source, StartAs};
 
 pub fn point_upstream(
     world: &mut World,

@@ -1,19 +1,19 @@
 //! `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
 use super::data_directory::take_as_ours;
-use crate::pure::cluster::sync::names_before_promotion;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::flow::node::State;
-use crate::pure::operation::{Report, StartAs, StopMode};
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::{Daemon, Work};
-use crate::sim::event::HostEvent;
-use crate::sim::host::Host;
-use crate::sim::logical_slots::install;
-use crate::sim::postgres::Postgres;
-use crate::sim::replication::{needs_more_wal, node_of};
-use crate::sim::wal::Wal;
-use crate::sim::world::World;
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::{Daemon, Work};
+use crate::event::HostEvent;
+use crate::host::Host;
+use crate::logical_slots::install;
+use crate::postgres::Postgres;
+use crate::replication::{needs_more_wal, node_of};
+use crate::wal::Wal;
+use crate::world::World;
+use surus_pure::cluster::sync::names_before_promotion;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::flow::node::State;
+use surus_pure::operation::{Report, StartAs, StopMode};
 
 /// The polls after which a copy that starts, and gets no WAL, is given up; as in the real world.
 const VAIN_POLLS: u32 = 400;
@@ -160,7 +160,7 @@ fn position(postgres: &Postgres) -> Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     /// The cluster was taken for settled meanwhile, and its node for one that works on nothing for ever. Promise P5.
     #[test]

@@ -1,15 +1,15 @@
 //! `SetSynchronousStandbyNames`: done when the setting is in force. `LeaveSynchronousSet`: when it does not name
 //! this node.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
-use crate::pure::operation::Report;
-use crate::sim::context::Context;
-use crate::sim::daemon::Progress::{self, Again, Done};
-use crate::sim::daemon::Work;
-use crate::sim::event::HostEvent;
-use crate::sim::host::Host;
-use crate::sim::world::World;
-use crate::sim::{commits, observer};
+use crate::context::Context;
+use crate::daemon::Progress::{self, Again, Done};
+use crate::daemon::Work;
+use crate::event::HostEvent;
+use crate::host::Host;
+use crate::world::World;
+use crate::{commits, observer};
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
+use surus_pure::operation::Report;
 
 /// The time between two polls of whether commits wait, in ms.
 const POLL_MS: u64 = 20;
@@ -77,7 +77,7 @@ fn write(world: &mut World, at: usize, value: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::made_up::quiet_cluster;
+    use crate::made_up::quiet_cluster;
 
     /// As in production. It may have been away while commits were acknowledged under other names.
     #[test]

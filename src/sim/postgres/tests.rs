@@ -1,5 +1,5 @@
 use super::*;
-use crate::sim::wal::Wal;
+use crate::wal::Wal;
 
 #[test]
 fn a_standby_reports_news_at_once_and_the_rest_again() {

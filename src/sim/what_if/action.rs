@@ -1,7 +1,7 @@
 //! What the operator asks about, in words: `kill n2`, `cut n1 n3`, `wait 10s`.
-use crate::pure::cluster::Millis;
-use crate::pure::problem::{Problem, ResultExt, problem};
-use crate::sim::fault::{Fault, Target};
+use crate::fault::{Fault, Target};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 use super::start::Dumped;
 
@@ -55,7 +55,7 @@ pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
         ["stop", name] => one(Fault::Stop { target: target(name)?, ms }),
         ["stick", "disk", name] => one(Fault::StickDisk { target: target(name)?, ms }),
         ["switchover"] => one(Fault::Switchover),
-        ["wait", time] => crate::sim::cli::duration(time)
+        ["wait", time] => crate::cli::duration(time)
             .map(|time| Action::Wait(time.as_millis() as Millis))
             .context(format_args!("`{text}`")),
         _ => Err(problem!("`{text}` is not understood: {GRAMMAR}")),

@@ -12,8 +12,8 @@ use super::check::comes_back::streams;
 use super::cli::output::print_line;
 use super::inject::inject;
 use super::world::{World, newest};
-use crate::pure::cluster::Millis;
-use crate::pure::problem::{Problem, ResultExt};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::{Problem, ResultExt};
 
 mod action;
 mod single;
@@ -234,10 +234,10 @@ mod tests {
     use super::action::{Action, parse};
     use super::start::Dumped;
     use super::{play, settled, single_failures};
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-    use crate::pure::postgres::lsn::Lsn;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
+    use surus_pure::postgres::lsn::Lsn;
 
     /// Three members as a dump shows them; n1 leads, and n2 is far behind: among equals it would be next.
     fn dump() -> Value {

@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::Dynamic;
-use crate::pure::consensus::founding::FoundingRecord;
-use crate::pure::consensus::lease::MARGIN_MS;
-use crate::pure::problem::{Problem, problem};
-use crate::sim::data_directory::{Cluster, Data};
-use crate::sim::disk::DurableLog;
-use crate::sim::guard::GuardProcess;
-use crate::sim::host::raft_id;
-use crate::sim::network::addr_of;
-use crate::sim::plan::Plan;
-use crate::sim::wal::{RECORD_BYTES, Wal};
-use crate::sim::world::World;
+use crate::data_directory::{Cluster, Data};
+use crate::disk::DurableLog;
+use crate::guard::GuardProcess;
+use crate::host::raft_id;
+use crate::network::addr_of;
+use crate::plan::Plan;
+use crate::wal::{RECORD_BYTES, Wal};
+use crate::world::World;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::Dynamic;
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::lease::MARGIN_MS;
+use surus_pure::problem::{Problem, problem};
 
 /// Records that all members have in common.
 const COMMON_RECORDS: u64 = 200;

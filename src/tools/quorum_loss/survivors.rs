@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::ctl::client::{Client, base, listens, parse};
-use crate::pure::config::Config;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
+use surus_pure::config::Config;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
 
 /// Another survivor, at whose REST address something listens.
 #[derive(Clone, Debug, PartialEq)]
@@ -144,7 +144,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::config::load;
+    use surus_pure::config::load;
 
     fn survivor_with(name: &str, last_term: Option<u64>, last_index: u64) -> Survivor {
         let position = Lsn(0x500_0148);

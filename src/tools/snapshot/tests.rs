@@ -3,10 +3,10 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::pure::cluster::state::{ClusterState, Initialize, Member};
-use crate::pure::config::load;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use surus_pure::cluster::state::{ClusterState, Initialize, Member};
+use surus_pure::config::load;
+use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::lsn::Lsn;
 
 /// It had counted the rows of the history, of which `max_timelines_history` keeps a few.
 #[test]

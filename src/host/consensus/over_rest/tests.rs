@@ -3,10 +3,10 @@ use std::net::TcpListener;
 use serde_json::json;
 
 use super::*;
-use crate::host::consensus::peer_tests::{core_of, node};
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::{ClusterState, Lease, Member, Purpose};
+use crate::consensus::peer_tests::{core_of, node};
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
 
 const PROMISE: PeerMessage =
     PeerMessage::Promise { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 3_000 };

@@ -27,7 +27,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
 /// It would take the server that is started next for the one of before, and end it.
 #[test]
 fn a_guard_that_is_disarmed_has_read_that() {
-    let guard = Guard::unread(1, crate::host::clock::now() + 60_000);
+    let guard = Guard::unread(1, crate::clock::now() + 60_000);
     let before = guard.page.bell();
     guard.begin_reading();
     guard.disarm();
@@ -38,7 +38,7 @@ fn a_guard_that_is_disarmed_has_read_that() {
 /// The thread that waits for it polls PostgreSQL as well, and runs the flows: all that stood still for three seconds.
 #[tokio::test]
 async fn a_guard_that_is_late_holds_up_nothing_else() {
-    let guard = Guard::unread(1, crate::host::clock::now() + 60_000);
+    let guard = Guard::unread(1, crate::clock::now() + 60_000);
     let others = async {
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -57,7 +57,7 @@ fn a_path_that_would_be_cut_is_refused() {
 
 #[test]
 fn page_of_0_2_0_is_read() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/0.2.0/guard.page");
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/0.2.0/guard.page");
     let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
     rustix::io::write(&fd, &std::fs::read(sample).expect("the file exists")).expect("written");
     let page = Memory::open_any(&fd).expect("a known layout");

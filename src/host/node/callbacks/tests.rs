@@ -1,9 +1,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::host::node::local_state::Called;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::sql_facts::SqlFacts;
+use crate::node::local_state::Called;
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::sql_facts::SqlFacts;
 
 /// Spec: HK-1.
 #[test]

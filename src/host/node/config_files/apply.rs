@@ -3,14 +3,14 @@ use std::rc::Rc;
 
 use super::refused::name_refused_rule;
 use super::{files, files_in_role};
-use crate::host::node::{NodeContext, callbacks, monitor, source};
-use crate::host::postgres::Server;
-use crate::host::postgres::conf_files::ConfFiles;
-use crate::pure::config::{HostPort, overridden};
-use crate::pure::operation::Source;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::postgres::state::Role;
-use crate::pure::problem::{Problem, problem};
+use crate::node::{NodeContext, callbacks, monitor, source};
+use crate::postgres::Server;
+use crate::postgres::conf_files::ConfFiles;
+use surus_pure::config::{HostPort, overridden};
+use surus_pure::operation::Source;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
 
 /// Puts the settings of a primary into force on a standby that is to be promoted, so that it takes
 /// no write with those of a replica. `None`: they do not depend on the role, and nothing was done.

@@ -1,10 +1,10 @@
 //! The archive of the site that this cluster followed until now: PostgreSQL needs it until a leader of ours writes.
 use super::control;
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::postgres::control::Control;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
 
 pub(super) const RESTORE_COMMAND: &str = "restore_command";
 
@@ -48,10 +48,10 @@ pub fn left_archive_is_over(context: &NodeContext) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::postgres::state::PgState;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::postgres::state::PgState;
 
     #[actix::test]
     async fn the_archive_of_another_site_is_needed_until_a_member_writes() {

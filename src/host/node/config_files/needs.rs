@@ -1,9 +1,9 @@
 //! Changed settings that PostgreSQL can read, and for which this machine lacks something: a library, the files of a
 //! certificate, memory. A running server goes on, and the next start of each node would fail.
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::postgres::settings::Parameters;
-use crate::pure::problem::{Problem, problem};
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::postgres::settings::Parameters;
+use surus_pure::problem::{Problem, problem};
 
 /// Settings that name libraries, and what PostgreSQL does where one of them is missing.
 const PRELOADED: [(&str, &str); 3] = [

@@ -2,17 +2,17 @@
 use serde_json::Value;
 
 use super::needs::check_needs;
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::check_settings::{Refusal, Scope, Subject, Verdict};
-use crate::pure::cluster::merge::merge;
-use crate::pure::config::by_role::holds_parameters;
-use crate::pure::config::{Dynamic, Postgresql, effective};
-use crate::pure::postgres::entries::{Effect, Entry, Kind, ROLES, as_configured, effect_of};
-use crate::pure::postgres::settings::to_vet;
-use crate::pure::postgres::state::Role;
-use crate::pure::postgres::version::Version;
-use crate::pure::problem::{Problem, problem};
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::check_settings::{Refusal, Scope, Subject, Verdict};
+use surus_pure::cluster::merge::merge;
+use surus_pure::config::by_role::holds_parameters;
+use surus_pure::config::{Dynamic, Postgresql, effective};
+use surus_pure::postgres::entries::{Effect, Entry, Kind, ROLES, as_configured, effect_of};
+use surus_pure::postgres::settings::to_vet;
+use surus_pure::postgres::state::Role;
+use surus_pure::postgres::version::Version;
+use surus_pure::problem::{Problem, problem};
 
 /// Checks a change of the dynamic configuration with the local PostgreSQL binary, for every role.
 /// An invalid value that is already stored does not prevent other changes.

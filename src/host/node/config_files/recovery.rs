@@ -1,12 +1,12 @@
 //! PostgreSQL's configuration files for the recovery of a restored cluster.
-use crate::host::node::{NodeContext, config_files};
-use crate::host::postgres::Server;
-use crate::host::postgres::conf_files::{ConfFiles, Signal};
-use crate::pure::config::CustomMethod;
-use crate::pure::postgres::hba::trusting;
-use crate::pure::postgres::recovery::{self, Restored};
-use crate::pure::postgres::settings::{conf_settings, raised_arguments};
-use crate::pure::problem::Problem;
+use crate::node::{NodeContext, config_files};
+use crate::postgres::Server;
+use crate::postgres::conf_files::{ConfFiles, Signal};
+use surus_pure::config::CustomMethod;
+use surus_pure::postgres::hba::trusting;
+use surus_pure::postgres::recovery::{self, Restored};
+use surus_pure::postgres::settings::{conf_settings, raised_arguments};
+use surus_pure::problem::Problem;
 
 /// Recovery settings of this method's restore. A target that its program has set counts as one that is to be kept; a
 /// backup without the signal file has at most that of an earlier restore.

@@ -1,15 +1,15 @@
 //! Keeps stored settings and rules that PostgreSQL refuses out of its files, so that the node stays
 //! in service.
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::check_settings::{Refusal, Subject, Verdict};
-use crate::host::postgres::processes::blocking;
-use crate::host::secrets;
-use crate::pure::postgres::entries::{Entry, Kind};
-use crate::pure::postgres::hba::{file_text, is_ours};
-use crate::pure::postgres::settings::{Parameters, raise};
-use crate::pure::postgres::version::Version;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::check_settings::{Refusal, Subject, Verdict};
+use crate::postgres::processes::blocking;
+use crate::secrets;
+use surus_pure::postgres::entries::{Entry, Kind};
+use surus_pure::postgres::hba::{file_text, is_ours};
+use surus_pure::postgres::settings::{Parameters, raise};
+use surus_pure::postgres::version::Version;
+use surus_pure::problem::Problem;
 
 /// The first rule that the running server cannot read. One that it can read has a type, also where it never fits.
 const REFUSED_RULE: &str = "SELECT 'line ' || line_number || ': ' || coalesce(error, 'it is refused') \
@@ -33,7 +33,7 @@ pub(super) async fn check(context: &NodeContext, server: &Server, subject: Subje
 }
 
 /// Describes a refused entry and the consequence for the files.
-pub(in crate::host::node) fn omission(refusal: &Refusal) -> String {
+pub(in crate::node) fn omission(refusal: &Refusal) -> String {
     let (key, explanation) = (refusal.entry.key(), refusal.explanation());
     match refusal.entry.kind {
         Kind::Hba => format!(
@@ -127,10 +127,10 @@ pub(super) async fn raise_to_data(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::check_settings::Scope;
-    use crate::host::postgres::made_up::answering;
-    use crate::pure::postgres::entries::of_rules;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::check_settings::Scope;
+    use crate::postgres::made_up::answering;
+    use surus_pure::postgres::entries::of_rules;
 
     async fn written(node: &MadeUp, lines: &[String]) -> Option<String> {
         node.install_programs();

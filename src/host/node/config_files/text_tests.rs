@@ -5,15 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::made_up::Process;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::flow::node::Node;
-use crate::pure::machine::Machine;
-use crate::pure::postgres::hba::file_text;
-use crate::pure::postgres::slot_state;
-use crate::pure::postgres::state::PgState;
+use crate::node::made_up::MadeUp;
+use crate::postgres::made_up::Process;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::flow::node::Node;
+use surus_pure::machine::Machine;
+use surus_pure::postgres::hba::file_text;
+use surus_pure::postgres::slot_state;
+use surus_pure::postgres::state::PgState;
 
 fn node(more: &str) -> MadeUp {
     let node = MadeUp::new(more);

@@ -3,10 +3,10 @@ use std::cell::RefCell;
 
 use tokio::sync::oneshot;
 
-use crate::host::node::scheduled_restart::ScheduledRestart;
-use crate::pure::node::situation::OperatorRequests;
-use crate::pure::operation::ReinitOptions;
-use crate::pure::problem::Problem;
+use crate::node::scheduled_restart::ScheduledRestart;
+use surus_pure::node::situation::OperatorRequests;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::problem::Problem;
 
 /// Channel for the outcome of a restart.
 pub type RestartReply = oneshot::Sender<Result<(), Problem>>;

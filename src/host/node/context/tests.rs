@@ -1,8 +1,8 @@
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::operation::ReinitOptions;
+use crate::node::made_up::MadeUp;
+use surus_pure::operation::ReinitOptions;
 
 /// The first client was told that the daemon is stopping.
 /// Spec: CL-16.

@@ -3,15 +3,15 @@
 use actix::AsyncContext;
 
 use super::*;
-use crate::host::deadline::lock;
-use crate::host::guard::{Guard, GuardHandle};
-use crate::host::node::certificates::Warned;
-use crate::host::node::flow_actor::FlowActor;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::pure::cluster::slots::Orphans;
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
-use crate::pure::flow::node::State;
-use crate::pure::postgres::state::Role;
+use crate::deadline::lock;
+use crate::guard::{Guard, GuardHandle};
+use crate::node::certificates::Warned;
+use crate::node::flow_actor::FlowActor;
+use crate::node::made_up::{MadeUp, within};
+use surus_pure::cluster::slots::Orphans;
+use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+use surus_pure::flow::node::State;
+use surus_pure::postgres::state::Role;
 
 /// A primary whose standby n2 streams by a slot, and which has one that no member claims.
 fn leads(node: &MadeUp) {
@@ -153,7 +153,7 @@ async fn standby_enables_slot_synchronization_when_leader_gets_failover_slot() {
     node.lease(2);
     node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
     let (context, server) = (&node.context, node.context.server().expect("a server"));
-    let source = crate::pure::operation::Source::default();
+    let source = surus_pure::operation::Source::default();
     let write = async || config_files::write_standby_files(context, &server, &source).await;
     let is_missing = || logical_slots::synchronization::is_worker_missing(context);
     write().await.expect("written");

@@ -2,9 +2,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
-use crate::pure::cluster::state::Pause;
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::cluster::state::Pause;
 
 /// An operator who has paused, or restarted PostgreSQL since, does not expect it any more.
 /// Spec: SD-10.

@@ -1,19 +1,19 @@
 use super::*;
-use crate::host::deadline::lock;
-use crate::host::node::flow_actor::FlowActor;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::host::postgres::made_up::{Process, listening};
-use crate::host::watchdog::Watchdog;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{FailoverRequest, Pause};
-use crate::pure::config;
-use crate::pure::flow::node::State;
-use crate::pure::node::situation::LeaseStatus;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
-use crate::pure::view::{Heard, PeerView};
+use crate::deadline::lock;
+use crate::node::flow_actor::FlowActor;
+use crate::node::made_up::{MadeUp, within};
+use crate::postgres::made_up::{Process, listening};
+use crate::watchdog::Watchdog;
 use actix::AsyncContext;
 use serde_json::json;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::{FailoverRequest, Pause};
+use surus_pure::config;
+use surus_pure::flow::node::State;
+use surus_pure::node::situation::LeaseStatus;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::PgState;
+use surus_pure::view::{Heard, PeerView};
 
 /// True when the housekeeping runs within this time.
 async fn is_kept(node: &MadeUp, ms: u64) -> bool {

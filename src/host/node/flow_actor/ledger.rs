@@ -3,11 +3,11 @@ use std::io;
 
 use serde_json::Value;
 
-use crate::host::clock;
-use crate::host::fence::fence;
-use crate::host::node::NodeContext;
-use crate::pure::machine::any::{AnyJournal, JournalEntry};
-use crate::pure::view::Recorded;
+use crate::clock;
+use crate::fence::fence;
+use crate::node::NodeContext;
+use surus_pure::machine::any::{AnyJournal, JournalEntry};
+use surus_pure::view::Recorded;
 
 /// The journal of all flows, and the entries written for the present input.
 pub(super) struct Ledger<'a> {

@@ -4,12 +4,12 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::host::node::cycle::situation;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::pure::cluster::state::Sync;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::flow::node::State;
-use crate::pure::operation::StartAs;
+use crate::node::cycle::situation;
+use crate::node::made_up::{MadeUp, within};
+use surus_pure::cluster::state::Sync;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::flow::node::State;
+use surus_pure::operation::StartAs;
 
 /// Begins an operation that does not end by itself, or leaves its state.
 #[derive(Message)]
@@ -111,7 +111,7 @@ async fn daemon() {
 fn end(role: &str) -> Option<i32> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
-    daemon.args(["host::node::flow_actor::tests::daemon", "--exact"]);
+    daemon.args(crate::testing::only_test(module_path!(), "daemon"));
     daemon.env(ROLE, role).env("TMPDIR", dir.path());
     daemon.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     daemon.status().expect("it runs").code()

@@ -1,5 +1,5 @@
 use super::*;
-use crate::pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 
 /// Else a standby would count that lacks what was acknowledged under other names.
 #[test]

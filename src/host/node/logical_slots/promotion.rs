@@ -3,15 +3,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{known, remember, wanted};
-use crate::host::clock;
-use crate::host::node::{NodeContext, monitor};
-use crate::host::postgres::Server;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::slots::logical::Known;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::config::Decoding;
-use crate::pure::postgres::history::Switch;
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::node::{NodeContext, monitor};
+use crate::postgres::Server;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::slots::logical::Known;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::Decoding;
+use surus_pure::postgres::history::Switch;
+use surus_pure::problem::Problem;
 
 /// Longest time in ms for which a new leader is asked for its slots, before clients are sent to it all the same.
 const ANSWER_MS_MAX: Millis = 5_000;
@@ -145,10 +145,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::logical_slots::tests::slot;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::operations::promote::promote;
-    use crate::host::postgres::made_up::answering;
+    use crate::node::logical_slots::tests::slot;
+    use crate::node::made_up::MadeUp;
+    use crate::operations::promote::promote;
+    use crate::postgres::made_up::answering;
 
     /// This replica has a copy of its leader's slot with which no consumer could go on.
     async fn copy_unready(node: &MadeUp, server: &Server) {

@@ -1,11 +1,11 @@
 //! The restart by which copied logical slots take effect on a replica.
 use std::rc::Rc;
 
-use crate::host::clock;
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::cluster::Millis;
-use crate::pure::problem::Problem;
+use crate::clock;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::cluster::Millis;
+use surus_pure::problem::Problem;
 
 /// Restarts this replica for the slots that wait for it, one replica after the other, and only while
 /// no client runs a statement here. Any other restart puts them into place as well.
@@ -53,11 +53,11 @@ fn order(context: &NodeContext, waits: &[&str], now: Millis) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::logical_slots::tests::{slot, standby};
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::facts::{Facts, Phase};
-    use crate::pure::cluster::sql_facts::Slot;
-    use crate::pure::cluster::state::Pause;
+    use crate::node::logical_slots::tests::{slot, standby};
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::facts::{Facts, Phase};
+    use surus_pure::cluster::sql_facts::Slot;
+    use surus_pure::cluster::state::Pause;
 
     /// One replica after the other, that with the smallest id first. Where its turn has come PostgreSQL is asked
     /// for busy clients, and does not answer here.

@@ -1,11 +1,11 @@
 //! Keeps PostgreSQL's slot synchronization (version 17 and later) running on a standby.
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::slots::replica::Replica;
-use crate::pure::cluster::slots::synchronization::Synchronization;
-use crate::pure::postgres::recovery::setting_in;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::slots::synchronization::Synchronization;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
 
 fn plan(context: &NodeContext) -> Synchronization {
     let view = context.view();
@@ -15,12 +15,12 @@ fn plan(context: &NodeContext) -> Synchronization {
 
 /// Returns true if this node, as a standby, must run the synchronization worker. The worker requires
 /// `hot_standby_feedback`, which is not imposed on a node that is never promoted.
-pub(in crate::host::node) fn needs_worker(context: &NodeContext) -> bool {
+pub(in crate::node) fn needs_worker(context: &NodeContext) -> bool {
     !context.never_leads() && plan(context).needs_worker()
 }
 
 /// Returns true if the configuration of this running standby must be rewritten to start the worker.
-pub(in crate::host::node) fn is_worker_missing(context: &NodeContext) -> bool {
+pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
     let is_standby = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
     if !is_standby || !needs_worker(context) {
         return false;

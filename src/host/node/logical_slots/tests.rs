@@ -2,11 +2,11 @@
 use serde_json::json;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::Slot;
-use crate::pure::cluster::state::Pause;
-use crate::pure::postgres::lsn::Lsn;
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::Slot;
+use surus_pure::cluster::state::Pause;
+use surus_pure::postgres::lsn::Lsn;
 
 pub(super) fn slot(name: &str) -> Slot {
     Slot { name: name.into(), catalog_xmin: 5, ..Slot::default() }

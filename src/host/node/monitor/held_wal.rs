@@ -5,11 +5,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::node::NodeContext;
-use crate::host::node::local_state::HeldWal;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::Problem;
+use crate::node::NodeContext;
+use crate::node::local_state::HeldWal;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
 
 /// Longest time that a poll waits for the end. An election wants the facts without it, too, and large segments on a
 /// slow disk take a while.
@@ -59,7 +59,7 @@ async fn find(context: &NodeContext, replayed: Lsn) -> Result<Lsn, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::node::made_up::MadeUp;
+    use crate::node::made_up::MadeUp;
 
     const COMMIT: &str = "rmgr: Transaction len (rec/tot):     34/    34, tx:        727, \
         lsn: 0/03000060, prev 0/03000028, desc: COMMIT";

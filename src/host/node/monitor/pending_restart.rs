@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use serde_json::{Map, Value, json};
 
-use crate::host::consensus::SetMember;
-use crate::host::node::NodeContext;
-use crate::host::postgres::Server;
-use crate::host::postgres::conf_files::ConfFiles;
-use crate::host::postgres::processes::blocking;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::consensus::SetMember;
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::conf_files::ConfFiles;
+use crate::postgres::processes::blocking;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Settings that the files change and only a restart brings into force, without those of recovery. PostgreSQL goes on
 /// to count one that was changed in a file and taken out again: it runs with its default, and keeps it. It works out some

@@ -5,8 +5,8 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use tokio::sync::Mutex;
 
-use crate::host::node::NodeContext;
-use crate::host::postgres::processes::blocking_in_turn;
+use crate::node::NodeContext;
+use crate::postgres::processes::blocking_in_turn;
 
 /// Pause after a failed search for the postmaster.
 const POLL_AGAIN: Duration = Duration::from_millis(500);
@@ -117,12 +117,12 @@ mod tests {
     use actix::{Actor, Context, Handler};
 
     use super::*;
-    use crate::host::clock;
-    use crate::host::guard::Guard;
-    use crate::host::node::made_up::MadeUp;
-    use crate::host::postgres::made_up::Process;
-    use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
-    use crate::pure::postgres::state::PgState;
+    use crate::clock;
+    use crate::guard::Guard;
+    use crate::node::made_up::MadeUp;
+    use crate::postgres::made_up::Process;
+    use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+    use surus_pure::postgres::state::PgState;
 
     /// True once it was told.
     #[derive(Default)]

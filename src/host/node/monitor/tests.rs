@@ -2,11 +2,11 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 
 use super::*;
-use crate::host::deadline::lock;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::host::postgres::made_up::{listening, telling};
-use crate::pure::cluster::state::Pause;
-use crate::pure::postgres::lsn::Lsn;
+use crate::deadline::lock;
+use crate::node::made_up::{MadeUp, within};
+use crate::postgres::made_up::{listening, telling};
+use surus_pure::cluster::state::Pause;
+use surus_pure::postgres::lsn::Lsn;
 
 /// A leader that hands over asks every 50 ms; a poll under load takes longer than that.
 #[test]

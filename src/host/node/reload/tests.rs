@@ -8,12 +8,12 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
 use super::*;
-use crate::host::deadline::lock;
-use crate::host::guard::GuardHandle;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::tls::{self, SslMode};
-use crate::host::programs::PROGRAMS;
-use crate::pure::config::JoinToken;
+use crate::deadline::lock;
+use crate::guard::GuardHandle;
+use crate::node::made_up::MadeUp;
+use crate::postgres::tls::{self, SslMode};
+use crate::programs::PROGRAMS;
+use surus_pure::config::JoinToken;
 
 /// Puts this text in the place of another one in the node's file.
 fn edit(node: &MadeUp, old: &str, new: &str) {

@@ -4,9 +4,9 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::Initialize;
+use crate::node::made_up::{MadeUp, within};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::Initialize;
 
 const IDENTITY: &str = "7000000000000000007";
 

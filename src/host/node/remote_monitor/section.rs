@@ -4,12 +4,12 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use super::ask;
-use crate::host::node::NodeContext;
-use crate::pure::cluster::merge::merge;
-use crate::pure::cluster::remote::RemoteRelation;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::{Dynamic, HostPort, StandbyCluster};
-use crate::pure::problem::{Problem, problem};
+use crate::node::NodeContext;
+use surus_pure::cluster::merge::merge;
+use surus_pure::cluster::remote::RemoteRelation;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::{Dynamic, HostPort, StandbyCluster};
+use surus_pure::problem::{Problem, problem};
 
 /// Checks the section `standby_cluster` of a change to the dynamic configuration. A remote that
 /// does not answer may only be down, and is accepted.
@@ -60,8 +60,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::host::node::made_up::MadeUp;
-    use crate::pure::cluster::state::Member;
+    use crate::node::made_up::MadeUp;
+    use surus_pure::cluster::state::Member;
 
     #[test]
     fn a_member_of_this_cluster_is_no_remote() {

@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::sql_facts::SqlFacts;
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::sql_facts::SqlFacts;
 
 /// Else a copy would be begun without a source, or of another cluster.
 #[actix::test]

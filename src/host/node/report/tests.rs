@@ -1,10 +1,10 @@
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::cluster::state::Pause;
-use crate::pure::flow::node::Node;
-use crate::pure::machine::Machine;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::view::MachineView;
+use crate::node::made_up::MadeUp;
+use surus_pure::cluster::state::Pause;
+use surus_pure::flow::node::Node;
+use surus_pure::machine::Machine;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::view::MachineView;
 
 #[test]
 fn a_pre_promote_that_failed_counts_for_a_ttl() {

@@ -3,11 +3,11 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::callback::{Action, Call};
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::postgres::lsn::Lsn;
+use crate::node::made_up::MadeUp;
+use crate::postgres::callback::{Action, Call};
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::postgres::lsn::Lsn;
 
 fn is_busy_with(node: &MadeUp, task: &str) {
     node.context.local.send_modify(|local| Arc::make_mut(local).busy = Some(task.into()));

@@ -1,9 +1,9 @@
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::host::operations::execute;
-use crate::host::postgres::made_up::{Process, answering, control_data, write_segment};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::operation::{Operation, Source, StartAs, WipePermission};
+use crate::node::made_up::MadeUp;
+use crate::operations::execute;
+use crate::postgres::made_up::{Process, answering, control_data, write_segment};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
 #[test]
 fn archive_mode_is_read_as_postgresql_reads_it() {

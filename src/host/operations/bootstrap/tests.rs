@@ -3,11 +3,11 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::*;
-use crate::host::clock;
-use crate::host::guard::Guard;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::made_up::control_data;
-use crate::pure::postgres::recovery::Restored;
+use crate::clock;
+use crate::guard::Guard;
+use crate::node::made_up::MadeUp;
+use crate::postgres::made_up::control_data;
+use surus_pure::postgres::recovery::Restored;
 
 /// A node that creates its cluster by the method `pitr`, which runs the program `restore`.
 fn restoring() -> MadeUp {

@@ -1,13 +1,13 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::host::guard::GuardHandle;
-use crate::host::node::made_up::{MadeUp, within};
-use crate::host::node::watchdog::keep_watchdog;
-use crate::host::postgres::made_up::Process;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::Pause;
-use crate::pure::flow::node::State;
+use crate::guard::GuardHandle;
+use crate::node::made_up::{MadeUp, within};
+use crate::node::watchdog::keep_watchdog;
+use crate::postgres::made_up::Process;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::Pause;
+use surus_pure::flow::node::State;
 
 /// A flow that promotes or stops it sees to the guard itself.
 #[actix::test]

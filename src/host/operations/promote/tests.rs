@@ -2,13 +2,13 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::*;
-use crate::host::guard::Guard;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::made_up::{Process, answering, facts, serving};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::Sync;
-use crate::pure::postgres::recovery::setting_in;
+use crate::guard::Guard;
+use crate::node::made_up::MadeUp;
+use crate::postgres::made_up::{Process, answering, facts, serving};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::Sync;
+use surus_pure::postgres::recovery::setting_in;
 
 /// It was taken for one without a guard: PostgreSQL was stopped, and the lease given back.
 #[actix::test]

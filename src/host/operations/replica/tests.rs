@@ -6,18 +6,18 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::host::node::host_facts;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::inspect::COPIED;
-use crate::host::postgres::made_up::{Process, answering, install};
-use crate::host::postgres::processes;
-use crate::host::programs::PROGRAMS;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::flow::node::Node;
-use crate::pure::flow::replica_build::ReplicaBuild;
-use crate::pure::machine::{Machine, Record};
-use crate::pure::operation::{Method, ReinitOptions};
+use crate::node::host_facts;
+use crate::node::made_up::MadeUp;
+use crate::postgres::inspect::COPIED;
+use crate::postgres::made_up::{Process, answering, install};
+use crate::postgres::processes;
+use crate::programs::PROGRAMS;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::flow::node::Node;
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::machine::{Machine, Record};
+use surus_pure::operation::{Method, ReinitOptions};
 
 /// Files that an interrupted copy had left there were in the way of every further one.
 #[actix::test]

@@ -1,10 +1,10 @@
 //! Histories after a second primary: a standby that was promoted, or an old leader that was started, by hand.
 use super::tests::on_timeline_2;
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::pure::flow::node::Node;
-use crate::pure::machine::Machine;
-use crate::pure::postgres::lsn::Lsn;
+use crate::node::made_up::MadeUp;
+use surus_pure::flow::node::Node;
+use surus_pure::machine::Machine;
+use surus_pure::postgres::lsn::Lsn;
 
 /// True where the member n2, whose PostgreSQL has answered so, has another history than this node's.
 async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {

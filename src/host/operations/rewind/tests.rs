@@ -1,14 +1,14 @@
 use serde_json::json;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::made_up::{answering, control_data, telling};
-use crate::pure::cluster::facts::RemoteFacts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::Pause;
-use crate::pure::flow::node::State;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::node::made_up::MadeUp;
+use crate::postgres::made_up::{answering, control_data, telling};
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::Pause;
+use surus_pure::flow::node::State;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::PgState;
 
 /// A leader that was rewound never gets it, and a replica would wait for ever.
 #[actix::test]

@@ -4,16 +4,16 @@ use std::process::Command;
 use serde_json::json;
 
 use super::*;
-use crate::host::clock;
-use crate::host::deadline::lock;
-use crate::host::guard::Guard;
-use crate::host::node::made_up::MadeUp;
-use crate::host::node::promotion_restart::{restart_with_archive, restart_without_archive};
-use crate::host::postgres::inspect::{COPIED, STARTED};
-use crate::host::postgres::made_up::{Process, answering, telling};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::config::FAST_STOP_MS_MAX;
-use crate::pure::operation::Source;
+use crate::clock;
+use crate::deadline::lock;
+use crate::guard::Guard;
+use crate::node::made_up::MadeUp;
+use crate::node::promotion_restart::{restart_with_archive, restart_without_archive};
+use crate::postgres::inspect::{COPIED, STARTED};
+use crate::postgres::made_up::{Process, answering, telling};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::operation::Source;
 
 /// The commits that it acknowledged are on a standby then.
 #[actix::test]

@@ -5,8 +5,8 @@ use super::super::hello::Hello;
 use super::super::queue::Queue;
 use super::super::{Frame, Peers};
 use super::*;
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::config::HostPort;
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::config::HostPort;
 
 /// A connection from a member's host that greeted with this raft id.
 fn place(greeted: u64) -> Place {

@@ -1,12 +1,12 @@
 //! Judgement of the other side: by its greeting, its keys, and the password or token that lets it in.
 use super::{Failure, Greeting, Side};
-use crate::host::clock;
-use crate::host::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
-use crate::host::peer::identity::{Own, Session, Shown, is_signed};
-use crate::pure::cluster::known_keys::KnownKeys;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::config::JoinToken;
-use crate::pure::problem::{Problem, problem};
+use crate::clock;
+use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
+use crate::peer::identity::{Own, Session, Shown, is_signed};
+use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::config::JoinToken;
+use surus_pure::problem::{Problem, problem};
 
 impl Side<'_> {
     /// The token by which this node joins, until the log knows it as a member.
@@ -102,11 +102,7 @@ pub(super) fn same_id(
     })
 }
 
-pub(in crate::host) fn judge(
-    own: &Hello,
-    peer: &Greeting,
-    is_encrypted: bool,
-) -> Result<(), Problem> {
+pub(crate) fn judge(own: &Hello, peer: &Greeting, is_encrypted: bool) -> Result<(), Problem> {
     hello::check(own, &peer.card.hello)?;
     if peer.tls && !is_encrypted {
         return Err("both nodes speak TLS, but this connection is in plain text".into());

@@ -1,7 +1,7 @@
 use serde_json::Map;
 
 use super::*;
-use crate::host::peer::handshake::Greeting;
+use crate::peer::handshake::Greeting;
 
 fn own() -> Hello {
     Hello::new("/service/batman", 1, "a", "10.0.0.1:2222")

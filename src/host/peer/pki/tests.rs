@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::config::load;
+use surus_pure::cluster::state::{ClusterState, Member};
+use surus_pure::config::load;
 
 #[path = "../../../../tests/common/authority.rs"]
 mod authority;

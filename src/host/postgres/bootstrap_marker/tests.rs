@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::postgres::made_up::{answering, comes_early, with_programs};
+use crate::postgres::made_up::{answering, comes_early, with_programs};
 
 #[test]
 fn a_mark_says_how_far_which_method_came() {
@@ -95,7 +95,7 @@ async fn session_under_trust_rules_drops_channel_binding_and_password() {
     let mut server = with_programs(dir.path(), &[]);
     server.connection = answering(|_| vec![String::new()]).await;
     server.connection.options.push(("channel_binding".into(), "require".into()));
-    server.connection.password = Some(crate::pure::config::Secret("secret".into()));
+    server.connection.password = Some(surus_pure::config::Secret("secret".into()));
     assert!(server.session("test").await.is_err());
     let restoring = server.under_trusting_hba();
     assert!(restoring.connection.password.is_none());

@@ -3,12 +3,12 @@
 use std::fs;
 
 use super::Refusal;
-use crate::host::postgres::Server;
-use crate::pure::postgres::entries::{Entry, Kind};
-use crate::pure::postgres::hba::{named_files, unreadable_to};
-use crate::pure::postgres::settings::is_valid_name;
-use crate::pure::postgres::start_rules::unfit_for_a_start;
-use crate::pure::postgres::version::Version;
+use crate::postgres::Server;
+use surus_pure::postgres::entries::{Entry, Kind};
+use surus_pure::postgres::hba::{named_files, unreadable_to};
+use surus_pure::postgres::settings::is_valid_name;
+use surus_pure::postgres::start_rules::unfit_for_a_start;
+use surus_pure::postgres::version::Version;
 
 /// The directives of postgresql.conf that are written like parameters.
 const INCLUDES: [&str; 3] = ["include", "include_dir", "include_if_exists"];

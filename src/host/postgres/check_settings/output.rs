@@ -20,7 +20,7 @@ pub(super) fn errors(lines: &[String]) -> Vec<String> {
 }
 
 /// Returns the first message in `lines` together with its detail and hint, for the operator.
-pub(in crate::host) fn reason(lines: &[String]) -> Option<String> {
+pub(crate) fn reason(lines: &[String]) -> Option<String> {
     let has_label = |head: &str, labels: &[&str]| labels.iter().any(|label| head.ends_with(label));
     let mut messages = lines.iter().filter_map(|line| line.split_once(":  "));
     let (_, first) = messages.find(|(head, text)| {

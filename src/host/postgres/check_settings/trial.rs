@@ -13,14 +13,14 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::known::is_include;
 use super::output::{PREFIX, errors, reached_startup};
 use super::{Scope, reason};
-use crate::host::postgres::Server;
-use crate::host::postgres::files::is_absent;
-use crate::host::postgres::needs::is_too_much;
-use crate::host::postgres::processes::blocking;
-use crate::pure::postgres::entries::{Entry, Kind};
-use crate::pure::postgres::settings::{Parameters, command_line, conf_settings, quoted};
-use crate::pure::postgres::version::Feature;
-use crate::pure::problem::{Problem, ResultExt, problem};
+use crate::postgres::Server;
+use crate::postgres::files::is_absent;
+use crate::postgres::needs::is_too_much;
+use crate::postgres::processes::blocking;
+use surus_pure::postgres::entries::{Entry, Kind};
+use surus_pure::postgres::settings::{Parameters, command_line, conf_settings, quoted};
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Serialises the trials, which use the same directory.
 static TURNS: Mutex<()> = Mutex::const_new(());

@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::postgres::made_up::with_programs;
+use crate::postgres::made_up::with_programs;
 
 /// Spec: B-11.
 #[test]

@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::pure::config::redact::redacted_text;
+use surus_pure::config::redact::redacted_text;
 
 /// Accounts that may read a written file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 use std::sync::Mutex;
 
 use super::*;
-use crate::host::postgres::made_up::Process;
-use crate::host::postgres::{Connection, Server};
+use crate::postgres::made_up::Process;
+use crate::postgres::{Connection, Server};
 
 fn hold(pid: i32) -> Arc<Hold> {
     Arc::new(Hold::open(pid).expect("it can be held").expect("it runs"))

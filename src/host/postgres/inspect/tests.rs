@@ -1,6 +1,6 @@
 use super::*;
-use crate::host::postgres::files::Files;
-use crate::host::postgres::made_up::{Process, control_data, install, with_programs};
+use crate::postgres::files::Files;
+use crate::postgres::made_up::{Process, control_data, install, with_programs};
 use std::fs;
 
 fn is_empty(dir: &Path) -> Result<bool, Problem> {
@@ -158,7 +158,9 @@ async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
 #[tokio::test]
 async fn markers_of_earlier_releases_are_read() {
     for release in ["0.1.0", "0.2.0"] {
-        let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release);
+        let samples = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+            .join("tests/golden")
+            .join(release);
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         for (name, to) in [("data.surus-incomplete", dir.path()), ("surus.copy", &server.data_dir)]

@@ -2,9 +2,9 @@ use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use super::*;
-use crate::host::postgres::account::Account;
-use crate::host::postgres::made_up::Process;
-use crate::pure::cluster::facts::DataDirectory;
+use crate::postgres::account::Account;
+use crate::postgres::made_up::Process;
+use surus_pure::cluster::facts::DataDirectory;
 
 /// After a boot without its mount a copy filled the disk below.
 #[tokio::test]

@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
-use crate::host::postgres::made_up::{answering, control_data, with_programs};
+use crate::postgres::made_up::{answering, control_data, with_programs};
 
 /// PostgreSQL breaks its lines after 76 characters.
 #[test]

@@ -3,11 +3,11 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 
 use super::*;
-use crate::host::postgres::account::Account;
-use crate::host::postgres::inspect::COPIED;
-use crate::host::postgres::made_up::Process;
-use crate::host::postgres::ownership::outside;
-use crate::host::postgres::processes::beside;
+use crate::postgres::account::Account;
+use crate::postgres::inspect::COPIED;
+use crate::postgres::made_up::Process;
+use crate::postgres::ownership::outside;
+use crate::postgres::processes::beside;
 
 /// Puts an empty file into the data directory, and makes the directories above it.
 fn put(server: &Server, name: &str) {

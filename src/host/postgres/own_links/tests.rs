@@ -1,7 +1,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::*;
-use crate::host::postgres::account::Account;
+use crate::postgres::account::Account;
 
 /// Source: sorintlab/stolon#468, patroni/patroni#1817.
 #[tokio::test]

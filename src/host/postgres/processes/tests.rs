@@ -192,7 +192,7 @@ fn a_daemon_is_no_leftover_of_its_earlier_life() {
     let dir = tempfile::tempdir().expect("a directory");
     let test = std::env::current_exe().expect("a test has a file");
     let mut daemon = std::process::Command::new(test);
-    daemon.args(["host::postgres::processes::tests::daemon", "--exact", "--nocapture"]);
+    daemon.args(crate::testing::only_test(module_path!(), "daemon")).arg("--nocapture");
     daemon.env(ROLE, dir.path()).env(MARK, dir.path()).env(LIFE, "1-1");
     let ended = daemon.output().expect("it runs");
     let said = String::from_utf8_lossy(&ended.stderr);

@@ -7,7 +7,7 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep_until};
 
 use super::output::{Lines, OnLine, Output, Stream};
-use crate::host::postgres::held::Hold;
+use crate::postgres::held::Hold;
 
 /// Time that descendants outside of a program's group may keep its output open. What has been written by then is read,
 /// however long that takes.

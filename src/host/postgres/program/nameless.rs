@@ -5,7 +5,7 @@
 //! the same uid as ever. Source: user_namespaces(7).
 use rustix::fs::{Mode, OFlags, open};
 
-use crate::host::postgres::account::Account;
+use crate::postgres::account::Account;
 
 /// Accounts that most systems have, the best first.
 const KNOWN: [&str; 2] = ["postgres", "nobody"];

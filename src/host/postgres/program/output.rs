@@ -5,8 +5,8 @@ use std::os::fd::AsFd;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
-use crate::host::secrets;
-use crate::pure::problem::{Problem, problem};
+use crate::secrets;
+use surus_pure::problem::{Problem, problem};
 
 /// Lines kept for the error sentence.
 pub const TAIL_LINES: usize = 20;

@@ -3,9 +3,9 @@ use std::path::Path;
 use tokio::io::AsyncReadExt;
 
 use super::*;
-use crate::host::postgres::Connection;
-use crate::host::postgres::conf_files::{self, ConfFiles};
-use crate::host::postgres::made_up::{answering, listening};
+use crate::postgres::Connection;
+use crate::postgres::conf_files::{self, ConfFiles};
+use crate::postgres::made_up::{answering, listening};
 
 /// That of a busy server takes minutes.
 #[tokio::test]

@@ -2,7 +2,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use super::*;
-use crate::host::postgres::made_up::{Process, control_data, with_programs};
+use crate::postgres::made_up::{Process, control_data, with_programs};
 
 #[test]
 fn finds_long_options_in_help() {

@@ -2,7 +2,7 @@
 //!
 //! Clients' statements and rows stand there, too. So only messages with a known label count, and of those none that
 //! repeats a statement: SQL is the same in every language.
-use crate::host::secrets;
+use crate::secrets;
 
 /// Ends the label of a message.
 const LABEL_END: &str = ":  ";

@@ -5,8 +5,8 @@
 //! either, and must live: the replica may be the candidate, which needs that checkpoint.
 use std::time::Duration;
 
-use crate::host::postgres::held::Hold;
-use crate::host::postgres::processes::read;
+use crate::postgres::held::Hold;
+use crate::postgres::processes::read;
 
 /// Longest time that a replica may receive nothing.
 pub const REPLICA_MAX: Duration = Duration::from_secs(10);
@@ -44,8 +44,8 @@ impl Behind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::postgres::Server;
-    use crate::host::postgres::made_up::Process;
+    use crate::postgres::Server;
+    use crate::postgres::made_up::Process;
 
     #[tokio::test]
     async fn only_a_replica_that_takes_nothing_is_given_up() {

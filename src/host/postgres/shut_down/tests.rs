@@ -1,6 +1,6 @@
 use super::*;
-use crate::host::postgres::TOOL_TIMEOUT;
-use crate::host::postgres::made_up::{Process, answering, control_data, with_programs};
+use crate::postgres::TOOL_TIMEOUT;
+use crate::postgres::made_up::{Process, answering, control_data, with_programs};
 
 const WALSENDER: &str = "postgres: demo: walsender boss 127.0.0.1(1) streaming 0/1";
 

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal};
 
 use super::STEP;
-use crate::host::postgres::Server;
-use crate::host::postgres::inspect::Presence;
-use crate::host::postgres::processes;
-use crate::pure::postgres::postmaster_pid;
-use crate::pure::problem::Problem;
+use crate::postgres::Server;
+use crate::postgres::inspect::Presence;
+use crate::postgres::processes;
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::problem::Problem;
 
 /// Time for orphans of a killed postmaster to obey SIGQUIT.
 const ORPHANS_QUIT: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use super::*;
-use crate::host::postgres::made_up::{Process, refusing, with_programs};
-use crate::pure::postgres::history::NO_WAY;
+use crate::postgres::made_up::{Process, refusing, with_programs};
+use surus_pure::postgres::history::NO_WAY;
 
 /// They were made at the daemon's start alone: after `edit-config` a restart found none.
 #[test]

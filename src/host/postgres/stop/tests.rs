@@ -2,8 +2,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use super::*;
-use crate::host::postgres::inhabitants::is_working;
-use crate::host::postgres::made_up::Process;
+use crate::postgres::inhabitants::is_working;
+use crate::postgres::made_up::Process;
 
 /// A server that could not be seen for a moment is stopped all the same.
 #[tokio::test]

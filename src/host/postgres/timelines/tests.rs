@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::postgres::made_up::comes_early;
+use crate::postgres::made_up::comes_early;
 
 fn by(command: &str) -> Archiving {
     Archiving::Command(command.to_owned())

@@ -4,7 +4,7 @@ use rustls::{CertificateError, Error};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::pure::config::is_loopback;
+use surus_pure::config::is_loopback;
 
 pub(super) fn parsed<'a>(
     certificate: &'a CertificateDer<'_>,
@@ -14,10 +14,7 @@ pub(super) fn parsed<'a>(
 }
 
 /// Is the certificate valid at this instant?
-pub(in crate::host) fn in_time(
-    certificate: &CertificateDer<'_>,
-    now: UnixTime,
-) -> Result<(), Error> {
+pub(crate) fn in_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let validity = parsed(certificate)?.validity().clone();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now < validity.not_before.timestamp() {
@@ -30,12 +27,12 @@ pub(in crate::host) fn in_time(
 }
 
 /// The last second, counted from 1970, at which the certificate is valid; `None`: it cannot be read.
-pub(in crate::host) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
+pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
     parsed(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 
 /// SHA-256 of the certificate in hexadecimal; `openssl x509 -fingerprint -sha256` puts colons between the digits.
-pub(in crate::host) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
+pub(crate) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

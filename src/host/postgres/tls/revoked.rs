@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::{Error, PemObject};
 
-use crate::pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 type List = CertificateRevocationListDer<'static>;
 

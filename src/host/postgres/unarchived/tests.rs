@@ -1,5 +1,5 @@
 use super::*;
-use crate::host::postgres::made_up::comes_early;
+use crate::postgres::made_up::comes_early;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

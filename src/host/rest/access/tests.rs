@@ -4,7 +4,7 @@ use actix_web::test::TestRequest;
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::host::rest::read_by_login;
+use crate::rest::read_by_login;
 
 /// A node with these lines in its section `restapi`.
 fn handle(rules: &str) -> Handle {

@@ -1,7 +1,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::pure::config::load;
+use surus_pure::config::load;
 
 const NOW_S: u64 = 1_790_000_000;
 

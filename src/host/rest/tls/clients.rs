@@ -7,8 +7,8 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
-use crate::host::postgres::tls::in_time;
-use crate::pure::problem::{Problem, ResultExt};
+use crate::postgres::tls::in_time;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// One that is itself among the known ones is good, also when it is marked as an authority: that is how one certificate
 /// for everything is made.

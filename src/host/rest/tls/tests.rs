@@ -11,8 +11,8 @@ use rustls::version::{TLS12, TLS13};
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::host::postgres::tls::{SslMode, client};
-use crate::pure::config::load;
+use crate::postgres::tls::{SslMode, client};
+use surus_pure::config::load;
 
 fn pair(at: &Path, name: &str) -> ServerTls {
     lasting(at, name, "30")

@@ -1,7 +1,7 @@
 //! How the leader lease is granted, changed and ended, and the requests to move it.
-use crate::pure::cluster::command::Outcome;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::state::{
+use crate::cluster::command::Outcome;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::state::{
     ClusterState, CopyId, Decision, FailoverRequest, Initialize, Lease, Purpose, Status,
 };
 

@@ -1,10 +1,10 @@
 //! Which grants the log takes, and what a lease changes from its grant to its end.
 use super::tests::{free, granted};
 use super::*;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{FailoverRequest, Member, Sync};
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{FailoverRequest, Member, Sync};
+use crate::postgres::lsn::Lsn;
 
 /// Facts that the holder alone knows come from the holder only.
 /// Spec: SEC-9.

@@ -1,9 +1,9 @@
 //! Which entries of the log are refused.
 use super::*;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{FailoverRequest, Member, Pause};
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{FailoverRequest, Member, Pause};
+use crate::postgres::lsn::Lsn;
 
 /// A first attempt restored a backup and began timeline 2; the second one ran initdb. Every position on
 /// timeline 1 counted as left behind at the end of that backup, and any member could lead. Promise P2.

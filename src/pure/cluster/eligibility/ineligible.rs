@@ -1,8 +1,8 @@
 //! The reasons why a member may not become leader.
 use std::fmt;
 
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 /// A reason why a member may not become leader. Its `Display` is the rule in words;
 /// [`Ineligible::inputs`] are the figures behind it.

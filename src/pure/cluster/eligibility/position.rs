@@ -3,8 +3,8 @@ use super::super::facts::{DataDirectory, Facts};
 use super::super::sql_facts::SqlFacts;
 use super::super::state::Member;
 use super::{Election, Ineligible, Kept};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 /// Only a PostgreSQL that runs and answers can be promoted. Its copy may still catch up: without a
 /// leader it never ends that.

@@ -1,9 +1,9 @@
 //! What counts of a member's WAL, and how much of it is enough.
 use super::tests::{Case, LIMIT, may, sound, why};
 use super::*;
-use crate::pure::cluster::state::{Decision, Pause};
-use crate::pure::config::StandbyCluster;
-use crate::pure::postgres::history::Switch;
+use crate::cluster::state::{Decision, Pause};
+use crate::config::StandbyCluster;
+use crate::postgres::history::Switch;
 
 #[test]
 fn a_timeline_without_a_record_counts_only_by_order() {

@@ -2,9 +2,9 @@
 //! every acknowledged commit.
 use super::position::{kept, led};
 use super::{Candidate, Election, Ineligible, Kept};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::Sync;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::facts::Facts;
+use crate::cluster::state::Sync;
+use crate::postgres::state::PgState;
 
 /// Checks that the member `judged` of the set, which has kept `own`, holds everything: enough others answer
 /// that one of them must hold everything, or the last leader does, and none of them is further. Those
@@ -79,10 +79,10 @@ fn position(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{ClusterState, Member};
-    use crate::pure::config::Dynamic;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::config::Dynamic;
+    use crate::postgres::lsn::Lsn;
 
     fn at(position: u64) -> Facts {
         let receive_lsn = Lsn(position);

@@ -1,8 +1,8 @@
 //! Who may lead in synchronous mode.
 use super::tests::{Case, may, sound, why};
 use super::*;
-use crate::pure::cluster::sql_facts::{ANY_TIMELINE, SqlFacts};
-use crate::pure::postgres::history::Switch;
+use crate::cluster::sql_facts::{ANY_TIMELINE, SqlFacts};
+use crate::postgres::history::Switch;
 
 #[test]
 fn outside_the_synchronous_set_only_a_failover_leads() {

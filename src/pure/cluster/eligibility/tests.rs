@@ -2,9 +2,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::sql_facts::{SqlFacts, SqlFailure};
-use crate::pure::cluster::state::{Failsafe, Initialize, Lease, Pause, Purpose, Status};
-use crate::pure::postgres::state::PgState;
+use crate::cluster::sql_facts::{SqlFacts, SqlFailure};
+use crate::cluster::state::{Failsafe, Initialize, Lease, Pause, Purpose, Status};
+use crate::postgres::state::PgState;
 
 pub(super) const LIMIT: u64 = 1_048_576;
 

@@ -5,9 +5,9 @@
 //! `owes_demotion` and `binds_from`, on which their elections depend.
 use serde_json::Value;
 
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::command::{Command, Outcome};
-use crate::pure::cluster::state::{ClusterState, HistoryRow};
+use crate::cluster::RaftId;
+use crate::cluster::command::{Command, Outcome};
+use crate::cluster::state::{ClusterState, HistoryRow};
 
 /// Returns true if the command needs [`apply`]: its meaning has changed, and 0.1.0 can have written
 /// it. `entry` is the JSON from which it was decoded.

@@ -2,11 +2,11 @@
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::{
+use crate::cluster::command::Command;
+use crate::cluster::state::{
     Decision, FailoverRequest, Failsafe, Initialize, Lease, Member, Purpose,
 };
-use crate::pure::postgres::lsn::Lsn;
+use crate::postgres::lsn::Lsn;
 
 fn led() -> ClusterState {
     let member = |name: &str| Member { name: name.into(), ..Member::default() };

@@ -1,11 +1,11 @@
 use super::*;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{FailoverRequest, Member, Sync};
-use crate::pure::cluster::timelines::Timelines;
-use crate::pure::config::{Dynamic, SynchronousMode};
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::facts::Phase;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{FailoverRequest, Member, Sync};
+use crate::cluster::timelines::Timelines;
+use crate::config::{Dynamic, SynchronousMode};
+use crate::postgres::history::Switch;
+use crate::postgres::state::PgState;
 
 fn election<'a>(cluster: &'a ClusterState, dynamic: &'a Dynamic) -> Election<'a> {
     let timelines = &cluster.timelines;

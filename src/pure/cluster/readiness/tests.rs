@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::state::{FailoverRequest, Lease, Member, Purpose, Sync};
-use crate::pure::postgres::state::PgState;
+use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose, Sync};
+use crate::postgres::state::PgState;
 
 const MB: u64 = 1 << 20;
 const CHECKPOINT: u64 = 500 * MB;

@@ -7,13 +7,13 @@
 //!
 //! Invariant: a standby is named only while it streams and could lead, so that one that is away
 //! holds up no consumer.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::eligibility::may_lead;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::cluster::sync::commits_wait_for;
-use crate::pure::postgres::slot::slot_name;
+use crate::cluster::RaftId;
+use crate::cluster::eligibility::may_lead;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::sync::commits_wait_for;
+use crate::postgres::slot::slot_name;
 
 /// The leader's `synchronized_standby_slots`: the slots of the standbys that stream from it and may follow it, in
 /// synchronous mode those of the synchronous ones. `None`: no consumer would wait, whatever the value is. `fresh`
@@ -52,9 +52,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::sql_facts::{Slot, Walsender};
-    use crate::pure::cluster::state::Sync;
-    use crate::pure::config::Tags;
+    use crate::cluster::sql_facts::{Slot, Walsender};
+    use crate::cluster::state::Sync;
+    use crate::config::Tags;
 
     /// n1 leads; N-2 and n3 stream from it.
     struct Case {

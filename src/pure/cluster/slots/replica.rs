@@ -4,12 +4,12 @@
 use super::logical::{Known, Step, step};
 use super::synchronization::{blocks_worker, streams_from_leader};
 use super::way::{is_fed_by_archive, way_to_the_leader};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::cluster::state::{ClusterState, Member};
-use crate::pure::config::{Decoding, Dynamic};
-use crate::pure::postgres::slot::slot_name;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::state::{ClusterState, Member};
+use crate::config::{Decoding, Dynamic};
+use crate::postgres::slot::slot_name;
 
 /// A replica, and the slots that its leader said last to have.
 #[derive(Clone, Debug)]
@@ -82,7 +82,7 @@ impl<'a> Replica<'a> {
     /// Returns the names of the non-permanent slots that must be dropped so that PostgreSQL can
     /// synchronize the leader's. A slot without `failover` was created for a consumer on this
     /// standby, and is kept.
-    pub(crate) fn superseded(&self, dynamic: &Dynamic) -> Vec<String> {
+    pub fn superseded(&self, dynamic: &Dynamic) -> Vec<String> {
         let is_permanent =
             |slot: &Slot| dynamic.permanent_slots.iter().any(|p| p.name == slot.name);
         let is_kept = |slot: &Slot| is_permanent(slot) || slot.is_ignored(&dynamic.ignored_slots);
@@ -115,9 +115,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::state::{Lease, Purpose};
-    use crate::pure::cluster::timelines::Timelines;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::cluster::state::{Lease, Purpose};
+    use crate::cluster::timelines::Timelines;
+    use crate::postgres::lsn::Lsn;
 
     fn slot(name: &str, confirmed: u64) -> Slot {
         let confirmed_flush_lsn = Lsn(confirmed);

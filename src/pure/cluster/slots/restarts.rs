@@ -1,8 +1,8 @@
 //! The restarts by which copied logical slots take effect on a replica: one replica after the other.
 use std::collections::BTreeMap;
 
-use crate::pure::cluster::facts::{Facts, Phase};
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::{Millis, RaftId};
 
 /// Pause between the restarts of two replicas for their slots, in ms: until then each has heard of the
 /// other's.
@@ -60,7 +60,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
+    use crate::cluster::sql_facts::SqlFacts;
 
     fn replica(raft_id: RaftId, tags: &serde_json::Value) -> Facts {
         let sql = Some(SqlFacts { in_recovery: true, ..SqlFacts::default() });

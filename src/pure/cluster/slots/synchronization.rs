@@ -6,11 +6,11 @@
 //! Source: PostgreSQL manual, "Replication Slot Synchronization".
 use super::logical::wanted;
 use super::way::{is_fed_by_archive, way_to_the_leader};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::Slot;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::Dynamic;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::Slot;
+use crate::cluster::state::ClusterState;
+use crate::config::Dynamic;
 
 /// Returns true if the member's tags let it stream directly from the leader.
 pub(crate) fn streams_from_leader(cluster: &ClusterState, member: RaftId) -> bool {
@@ -25,7 +25,7 @@ pub(crate) fn blocks_worker(own: &Slot, leaders: &[Slot]) -> bool {
 
 /// The slots that PostgreSQL and Surus maintain on this node while it is a standby.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Synchronization {
+pub struct Synchronization {
     /// Names of the slots that the worker can copy to this node.
     by_postgresql: Vec<String>,
     /// Names of the permanent logical slots.
@@ -35,7 +35,7 @@ pub(crate) struct Synchronization {
 
 impl Synchronization {
     /// Returns the plan for the member `own`. `heard` gives a member's latest facts.
-    pub(crate) fn new<'a>(
+    pub fn new<'a>(
         own: RaftId,
         cluster: &ClusterState,
         dynamic: &Dynamic,
@@ -59,7 +59,7 @@ impl Synchronization {
     }
 
     /// Returns true if the worker has a slot to copy, whether or not that slot is permanent.
-    pub(crate) fn needs_worker(&self) -> bool {
+    pub fn needs_worker(&self) -> bool {
         !self.by_postgresql.is_empty()
     }
 
@@ -68,7 +68,7 @@ impl Synchronization {
     /// Marking a former leader's slot makes the worker continue with it. A dropped slot would be
     /// replaced only after its consumer has advanced, and another change of leader before that would
     /// lose it. Conversely, Surus can advance a permanent slot only if it is not marked.
-    pub(crate) fn synced_flag(&self, name: &str, has_failover: bool) -> Option<bool> {
+    pub fn synced_flag(&self, name: &str, has_failover: bool) -> Option<bool> {
         let contains = |names: &[String]| names.iter().any(|other| other == name);
         if has_failover && contains(&self.by_postgresql) {
             return Some(true);
@@ -82,8 +82,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{Lease, Member, Purpose};
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{Lease, Member, Purpose};
 
     /// The plan of n1, if n2 has the failover slots `cdc` (permanent) and `sub`, and n3 has none.
     fn of_n1(leader: Option<RaftId>, tags: &Value) -> Synchronization {

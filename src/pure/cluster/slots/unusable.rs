@@ -1,7 +1,7 @@
 //! Logical slots with which no consumer can go on here. They hold WAL and deleted rows all the same.
-use crate::pure::cluster::sql_facts::{Slot, SqlFacts};
-use crate::pure::config::Dynamic;
-use crate::pure::postgres::version::{Feature, Version};
+use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::config::Dynamic;
+use crate::postgres::version::{Feature, Version};
 
 /// Names of the idle logical slots of a standby that are to be dropped, without those that `ignore_slots`
 /// names.

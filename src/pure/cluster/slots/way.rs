@@ -1,6 +1,6 @@
 //! The way of WAL from the leader to a replica, along `replicatefrom`.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::state::{ClusterState, Member};
+use crate::cluster::RaftId;
+use crate::cluster::state::{ClusterState, Member};
 
 /// The members through which this one streams, itself first, its leader left out.
 pub fn way_to_the_leader(cluster: &ClusterState, own: RaftId) -> Vec<&Member> {
@@ -27,7 +27,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::pure::cluster::state::{Lease, Purpose};
+    use crate::cluster::state::{Lease, Purpose};
 
     /// n1 leads; n2 reads the archive, n3 streams from it, n4 from the leader, n5 and n6 from each other.
     /// Spec: SL-11, TG-8.

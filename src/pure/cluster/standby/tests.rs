@@ -1,9 +1,9 @@
 use super::*;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{Initialize, Lease, Member, Pause, Purpose, Sync};
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::command::Command;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose, Sync};
+use crate::postgres::lsn::Lsn;
 
 fn cluster() -> ClusterState {
     let mut cluster = ClusterState {

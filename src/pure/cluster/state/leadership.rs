@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 /// The right to accept writes: held by one node, by log entries only.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

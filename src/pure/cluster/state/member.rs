@@ -1,9 +1,9 @@
 //! A member as all nodes agree on it.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::config::{HostPort, Tags};
+use crate::cluster::RaftId;
+use crate::cluster::node_key::NodeKey;
+use crate::config::{HostPort, Tags};
 
 /// A member's durable description, as all nodes agree on it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -1,11 +1,11 @@
 //! The members that could be synchronous, in the order in which they are preferred.
 use std::cmp::Reverse;
 
-use crate::pure::cluster::eligibility::is_promotable;
-use crate::pure::cluster::facts::{Facts, Phase};
-use crate::pure::cluster::sql_facts::{SqlFacts, Walsender};
-use crate::pure::config::Dynamic;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::eligibility::is_promotable;
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::sql_facts::{SqlFacts, Walsender};
+use crate::config::Dynamic;
+use crate::postgres::state::PgState;
 
 /// The members that could be synchronous now, each with the word whether it may lead: running,
 /// streaming, not tagged away, the only server of their name. Members that could be promoted come
@@ -90,7 +90,7 @@ fn has_an_upstream(facts: &Facts, streaming: &[(&Facts, &Walsender)], members: &
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::postgres::lsn::Lsn;
 
     fn member(name: &str) -> Facts {
         Facts { name: name.to_owned(), state: PgState::Running, ..Facts::default() }

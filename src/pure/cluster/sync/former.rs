@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use super::{Look, SyncStep};
-use crate::pure::cluster::state::CopyId;
+use crate::cluster::state::CopyId;
 
 /// The next step where no standby is able: commits wait for the former leader, then the log counts
 /// on it. `None`: the leader has named its standbys already, or may have led before, or the former
@@ -56,10 +56,10 @@ mod tests {
     use super::super::tests::{LEADER, copy_of, member, with_standbys};
     use super::super::{STRICT_PLACEHOLDER, next_step};
     use super::*;
-    use crate::pure::cluster::facts::Facts;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{ClusterState, Member, Sync};
-    use crate::pure::config::{Dynamic, SynchronousMode};
+    use crate::cluster::facts::Facts;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{ClusterState, Member, Sync};
+    use crate::config::{Dynamic, SynchronousMode};
 
     /// b led with a as its synchronous standby; now a leads, and no standby is there.
     fn taken_over(b: serde_json::Value) -> ClusterState {

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::{Look, SyncStep, former, holds_all, waiting, waits_for_nobody};
-use crate::pure::config::SynchronousMode;
-use crate::pure::postgres::sync_names::{self, any_names, first_names};
+use crate::config::SynchronousMode;
+use crate::postgres::sync_names::{self, any_names, first_names};
 
 /// The standbys that commits wait for: any `number` of those that are named.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,11 +2,11 @@
 use std::iter;
 
 use super::*;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::sql_facts::Walsender;
-use crate::pure::cluster::state::{Initialize, Member};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::sql_facts::Walsender;
+use crate::cluster::state::{Initialize, Member};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 pub(super) const LEADER: &str = "a";
 const CLUSTER: &str = "7301";

@@ -4,10 +4,10 @@
 //! PostgreSQL has waited for its standbys all the while: what the log says of one holds until that one says otherwise.
 //! If a standby stays silent for `ttl`, the situation replaces this substitute with an expired
 //! report.
-use crate::pure::cluster::facts::{DataDirectory, Facts};
-use crate::pure::cluster::state::{ClusterState, Sync};
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::state::{ClusterState, Sync};
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 /// The standbys of this leader that the log counts on and that are not among those `heard`, as the log knows them.
 pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
@@ -49,9 +49,9 @@ mod tests {
         LEADER, copy_of, dynamic, leading, member, published, with_standbys,
     };
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::Member;
-    use crate::pure::config::{Dynamic, SynchronousMode};
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::Member;
+    use crate::config::{Dynamic, SynchronousMode};
 
     /// Until it was heard commits waited for another one, or for none, and the log counted on none: had the leader died
     /// then, no member could have led.

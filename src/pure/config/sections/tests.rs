@@ -3,9 +3,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::pure::config::faults::Report;
-use crate::pure::config::log_section;
-use crate::pure::config::tree::Node;
+use crate::config::faults::Report;
+use crate::config::log_section;
+use crate::config::tree::Node;
 
 fn listening(text: &str) -> (String, u16, usize) {
     let report = Report::default();
@@ -72,7 +72,7 @@ fn a_login_that_a_template_leaves_empty_is_none() {
              postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
              replication: {{username: b}}, rewind: {none}}}}}\n"
         );
-        crate::pure::config::load("f".as_ref(), &text, &Default::default())
+        crate::config::load("f".as_ref(), &text, &Default::default())
     };
     let config = read("{username: u, password: p}").expect("a good file");
     assert_eq!(config.ctl.authentication, config.restapi.authentication);

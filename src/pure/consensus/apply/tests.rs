@@ -1,13 +1,13 @@
 use raft::eraftpb::{ConfChangeSingle, ConfChangeV2, EntryType};
 
 use super::*;
-use crate::pure::cluster::loss::{Found, Loss};
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{Decision, Initialize, Lease, Member, Purpose};
-use crate::pure::consensus::encoding::tests::{commands, nested};
-use crate::pure::consensus::saved::Saved;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::loss::{Found, Loss};
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{Decision, Initialize, Lease, Member, Purpose};
+use crate::consensus::encoding::tests::{commands, nested};
+use crate::consensus::saved::Saved;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// Node 1 leads, and creates the cluster where there is none; entries up to 9 were committed before its restart.
 fn agreed(initialize: Initialize) -> Agreed {

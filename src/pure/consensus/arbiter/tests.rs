@@ -1,10 +1,10 @@
 use super::*;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, Failsafe, Member, Pause};
-use crate::pure::consensus::context::Example;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::facts::Facts;
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, Failsafe, Member, Pause};
+use crate::consensus::context::Example;
+use crate::postgres::lsn::Lsn;
 
 fn cluster() -> ClusterState {
     let initialize = Initialize::Done { system_identifier: String::from("7") };

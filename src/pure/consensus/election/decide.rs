@@ -2,14 +2,14 @@
 use std::collections::BTreeSet;
 
 use super::leader_seen::LeaderSeen;
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::eligibility::{Candidate, Election};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::rank::{furthest, rank};
-use crate::pure::cluster::state::{Decision, Verdict};
-use crate::pure::cluster::timelines::Timelines;
-use crate::pure::consensus::context::Context;
-use crate::pure::consensus::gossip::Gossip;
+use crate::cluster::RaftId;
+use crate::cluster::eligibility::{Candidate, Election};
+use crate::cluster::facts::Facts;
+use crate::cluster::rank::{furthest, rank};
+use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::timelines::Timelines;
+use crate::consensus::context::Context;
+use crate::consensus::gossip::Gossip;
 
 /// The best of those that answered, and the decision with its reasons.
 pub fn decide(
@@ -118,17 +118,15 @@ fn election<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::last_leader::LastLeader;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{
-        ClusterState, FailoverRequest, Lease, Member, Purpose, Sync,
-    };
-    use crate::pure::consensus::context::{Example, Role, Settings};
-    use crate::pure::consensus::io::Outbox;
-    use crate::pure::consensus::message::Greeting;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
-    use crate::pure::postgres::state::PgState;
+    use crate::cluster::last_leader::LastLeader;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Member, Purpose, Sync};
+    use crate::consensus::context::{Example, Role, Settings};
+    use crate::consensus::io::Outbox;
+    use crate::consensus::message::Greeting;
+    use crate::postgres::history::Switch;
+    use crate::postgres::lsn::Lsn;
+    use crate::postgres::state::PgState;
 
     #[test]
     fn a_decision_says_why_it_was_taken_and_why_an_order_did_not_count() {

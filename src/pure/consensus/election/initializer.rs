@@ -1,13 +1,13 @@
 //! The cluster does not exist yet: which member may create it, or adopt the data it has.
-use crate::pure::cluster::eligibility::{Ineligible, may_create};
-use crate::pure::cluster::facts::{DataDirectory, Facts};
-use crate::pure::cluster::state::{Decision, Verdict};
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::consensus::context::Context;
-use crate::pure::consensus::gossip::Gossip;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::problem::{Problem, problem};
-use crate::pure::random;
+use crate::cluster::eligibility::{Ineligible, may_create};
+use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::{Millis, RaftId};
+use crate::consensus::context::Context;
+use crate::consensus::gossip::Gossip;
+use crate::postgres::lsn::Lsn;
+use crate::problem::{Problem, problem};
+use crate::random;
 
 /// Time for which a new arbiter waits to know what lies in each member's data directory.
 const SURVEY_MS: Millis = 3000;

@@ -1,9 +1,9 @@
 //! The last leader's furthest position, as every member remembers it.
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::{Facts, Phase};
-use crate::pure::cluster::last_leader::LastLeader;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::consensus::context::Context;
+use crate::cluster::RaftId;
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::last_leader::LastLeader;
+use crate::cluster::state::ClusterState;
+use crate::consensus::context::Context;
 
 /// The furthest position of a leader by its own facts, and the newest timeline that any member was
 /// on. Kept by each member: the arbiter may be gone with the leader, and by the time that another
@@ -73,11 +73,11 @@ impl LeaderSeen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::sql_facts::SqlFacts;
-    use crate::pure::cluster::state::{Lease, Member, Purpose};
-    use crate::pure::consensus::context::Example;
-    use crate::pure::postgres::history::Switch;
-    use crate::pure::postgres::lsn::Lsn;
+    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::state::{Lease, Member, Purpose};
+    use crate::consensus::context::Example;
+    use crate::postgres::history::Switch;
+    use crate::postgres::lsn::Lsn;
 
     fn seen(epoch: u64, on: u32, at: u64) -> LeaderSeen {
         let last = LastLeader { epoch, on, at: Lsn(at), left: None };

@@ -20,10 +20,10 @@ use super::context::Context;
 use super::gossip::Gossip;
 use super::io::Outbox;
 use super::message::PeerMessage;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::eligibility::may_lead;
-use crate::pure::cluster::state::{Decision, Verdict};
-use crate::pure::cluster::{Millis, RaftId};
+use crate::cluster::command::Command;
+use crate::cluster::eligibility::may_lead;
+use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::{Millis, RaftId};
 
 /// Time for which fresh positions are waited for: doubled while a member does not answer, up to the
 /// most. A PostgreSQL under load answers, but not at once.

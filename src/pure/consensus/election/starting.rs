@@ -3,15 +3,15 @@
 //! Such a member cannot be ranked until PostgreSQL accepts connections. Promoting another member in
 //! the meantime would rewind it and discard its commits, although nothing has failed.
 use super::leader_seen::LeaderSeen;
-use crate::pure::cluster::eligibility::{Kept, may_lead};
-use crate::pure::cluster::facts::{DataDirectory, Facts};
-use crate::pure::cluster::state::{Decision, Member, Status};
-use crate::pure::cluster::timelines::Timelines;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::config::SynchronousMode;
-use crate::pure::consensus::context::Context;
-use crate::pure::consensus::gossip::Gossip;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::eligibility::{Kept, may_lead};
+use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::state::{Decision, Member, Status};
+use crate::cluster::timelines::Timelines;
+use crate::cluster::{Millis, RaftId};
+use crate::config::SynchronousMode;
+use crate::consensus::context::Context;
+use crate::consensus::gossip::Gossip;
+use crate::postgres::state::PgState;
 
 /// Time that a running daemon gets to inspect its data directory and launch PostgreSQL.
 const LAUNCH_MS: Millis = 5000;

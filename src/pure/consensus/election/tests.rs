@@ -1,10 +1,10 @@
 use super::*;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
-use crate::pure::consensus::context::Example;
-use crate::pure::consensus::message::Greeting;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::facts::Facts;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
+use crate::consensus::context::Example;
+use crate::consensus::message::Greeting;
+use crate::postgres::lsn::Lsn;
 
 fn decision(winner: Option<&str>, rule: &str) -> Decision {
     let (winner, rule) = (winner.map(str::to_owned), rule.to_owned());

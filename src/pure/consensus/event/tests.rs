@@ -1,6 +1,6 @@
 use super::*;
-use crate::pure::cluster::phases::Phases;
-use crate::pure::cluster::state::{Decision, Purpose, Verdict};
+use crate::cluster::phases::Phases;
+use crate::cluster::state::{Decision, Purpose, Verdict};
 
 #[test]
 fn a_grant_says_why_each_of_the_others_does_not_lead() {

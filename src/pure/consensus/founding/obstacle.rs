@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 
 use super::{Founding, Greeting, Traces};
-use crate::pure::postgres::slot::share_a_name;
-use crate::pure::problem::Problem;
+use crate::postgres::slot::share_a_name;
+use crate::problem::Problem;
 
 impl Founding {
     /// A node answers at each of the configured addresses.

@@ -1,7 +1,7 @@
 //! Fresh nodes whose files name the others in ways of their own.
 use super::*;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::consensus::message::FoundingStatus;
+use crate::cluster::node_key::NodeKey;
+use crate::consensus::message::FoundingStatus;
 
 /// The addresses of a node's file, each with the number of the node that answers there.
 type Partners<'a> = &'a [(&'a str, usize)];

@@ -1,8 +1,8 @@
 //! Votes for a founder: asked for, given to one alone, and void where it can never found.
 use super::{Founding, FoundingOutput};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::state::Member;
-use crate::pure::consensus::message::{Genesis, Greeting, PeerMessage};
+use crate::cluster::RaftId;
+use crate::cluster::state::Member;
+use crate::consensus::message::{Genesis, Greeting, PeerMessage};
 
 impl Founding {
     pub(super) fn ask_everybody(&self) -> Vec<FoundingOutput> {

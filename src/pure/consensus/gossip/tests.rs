@@ -1,9 +1,9 @@
 //! What a node knows of the others, and for how long.
 use super::*;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, Initialize, Member};
-use crate::pure::consensus::context::{Example, Role};
-use crate::pure::consensus::message::Named;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, Initialize, Member};
+use crate::consensus::context::{Example, Role};
+use crate::consensus::message::Named;
 
 impl Gossip {
     /// Of node 1, to which these have sent a Raft message just now.

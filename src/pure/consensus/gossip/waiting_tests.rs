@@ -1,8 +1,8 @@
 //! How long commits have been waiting for standbys, as the facts of a primary tell.
 use super::*;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::consensus::context::{Example, Role, Settings};
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::ClusterState;
+use crate::consensus::context::{Example, Role, Settings};
 
 /// PostgreSQL does not say it, and who may lead depends on it. Promise P2.
 #[test]

@@ -3,8 +3,8 @@ use raft::Storage;
 use raft::eraftpb::HardState;
 
 use super::*;
-use crate::pure::cluster::state::Member;
-use crate::pure::consensus::message::Genesis;
+use crate::cluster::state::Member;
+use crate::consensus::message::Genesis;
 
 /// The first of these voters, with the first snapshot and nothing else.
 fn first_of(voters: &[RaftId]) -> Group {

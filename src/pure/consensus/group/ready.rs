@@ -11,10 +11,10 @@ use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, Snapshot};
 
 use super::Group;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::entry::{LogWrite, write_of};
-use crate::pure::consensus::held::{Made, Released};
-use crate::pure::consensus::log::{SNAPSHOT_EVERY, SNAPSHOT_EVERY_BYTES};
+use crate::cluster::Millis;
+use crate::consensus::entry::{LogWrite, write_of};
+use crate::consensus::held::{Made, Released};
+use crate::consensus::log::{SNAPSHOT_EVERY, SNAPSHOT_EVERY_BYTES};
 
 /// The outcome of one round.
 #[derive(Default)]

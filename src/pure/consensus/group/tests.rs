@@ -1,6 +1,6 @@
 use super::super::message::Genesis;
 use super::*;
-use crate::pure::cluster::state::Member;
+use crate::cluster::state::Member;
 
 /// The only voter, which leads, with everything written.
 fn leader() -> Group {

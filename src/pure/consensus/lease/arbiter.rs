@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::arithmetic::{Ack, Renewal, Respected};
-use crate::pure::cluster::state::Lease;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::consensus::context::Context;
+use crate::cluster::state::Lease;
+use crate::cluster::{Millis, RaftId};
+use crate::consensus::context::Context;
 
 /// Renewals in flight at most; a holder sends a few per ttl.
 const RENEWALS_MAX: usize = 256;
@@ -150,8 +150,8 @@ impl Arbiter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, Purpose};
-    use crate::pure::consensus::context::{Example, Role, Settings};
+    use crate::cluster::state::{ClusterState, Purpose};
+    use crate::consensus::context::{Example, Role, Settings};
 
     fn renewal(serial: u64) -> Renewal {
         Renewal { epoch: 4, serial, nonce: [serial, 0] }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
 
-use crate::pure::cluster::{Millis, NEVER};
+use crate::cluster::{Millis, NEVER};
 
 /// The guard's budget between a holder's deadline and the earliest next grant: SIGQUIT, 300 ms,
 /// SIGKILL, and room for a machine under load.

@@ -11,10 +11,10 @@ mod shown;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::arithmetic::{Renewal, renew_every};
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::Purpose;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::consensus::context::Context;
+use crate::cluster::command::Command;
+use crate::cluster::state::Purpose;
+use crate::cluster::{Millis, RaftId};
+use crate::consensus::context::Context;
 
 /// A proposal that was not applied is made again after this long.
 const REPEAT_MS: Millis = 1000;
@@ -162,8 +162,8 @@ impl Failsafe {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, Failsafe as Known, Lease, Member, Pause};
-    use crate::pure::consensus::context::{Example, Role, Settings};
+    use crate::cluster::state::{ClusterState, Failsafe as Known, Lease, Member, Pause};
+    use crate::consensus::context::{Example, Role, Settings};
 
     /// A witness and a member that stopped need not answer for the leader to go on.
     /// Spec: FS-7.

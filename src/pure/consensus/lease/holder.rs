@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use super::arithmetic::{Ack, Held, Renewal};
 use super::failsafe::Failsafe;
 use super::promise::{Promise, Promised};
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::Lease;
-use crate::pure::cluster::{Millis, NEVER, RaftId};
-use crate::pure::consensus::context::Context;
-use crate::pure::consensus::event::ConsensusEvent;
-use crate::pure::consensus::founding_record::FoundingRecord;
-use crate::pure::consensus::io::{Outbox, Output};
-use crate::pure::view::Promises;
+use crate::cluster::command::Command;
+use crate::cluster::state::Lease;
+use crate::cluster::{Millis, NEVER, RaftId};
+use crate::consensus::context::Context;
+use crate::consensus::event::ConsensusEvent;
+use crate::consensus::founding_record::FoundingRecord;
+use crate::consensus::io::{Outbox, Output};
+use crate::view::Promises;
 
 /// The holder's half; empty while this node holds no lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::arithmetic::ttl_with_drift;
-use crate::pure::cluster::Millis;
+use crate::cluster::Millis;
 
 /// The durable part. It is written once for each leader and ttl, not with every beat: a node that starts
 /// again keeps the promise for a whole ttl from then on.

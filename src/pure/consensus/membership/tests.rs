@@ -7,11 +7,11 @@ mod model;
 use raft::eraftpb::{ConfState, EntryType, HardState, Message, MessageType, Snapshot};
 
 use super::*;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::{ClusterState, Lease, Member, Pause};
-use crate::pure::consensus::context::Example;
-use crate::pure::consensus::group::{ELECTION_TICKS, Group};
-use crate::pure::consensus::log::MemoryLog;
+use crate::cluster::facts::Facts;
+use crate::cluster::state::{ClusterState, Lease, Member, Pause};
+use crate::consensus::context::Example;
+use crate::consensus::group::{ELECTION_TICKS, Group};
+use crate::consensus::log::MemoryLog;
 
 #[test]
 fn a_vote_is_spared_where_most_others_have_answered_since() {

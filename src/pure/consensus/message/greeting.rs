@@ -1,7 +1,7 @@
 //! A greeting as the consensus needs it: the peer, and its place on the way into a cluster.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 /// A member of a cluster that a node outside knows of.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

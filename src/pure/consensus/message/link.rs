@@ -1,9 +1,9 @@
 //! Messages that detect a failed link between two members that are both alive.
 use serde::{Deserialize, Serialize};
 
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::{Millis, RaftId};
-use crate::pure::shared::Shared;
+use crate::cluster::facts::Facts;
+use crate::cluster::{Millis, RaftId};
+use crate::shared::Shared;
 
 /// Identifies one probe of the arbiter: its Raft term, and the send time on its own clock.
 pub type ProbeId = (u64, Millis);

@@ -3,7 +3,7 @@ use super::super::group::Group;
 use super::super::io::Proposal;
 use super::super::message::Genesis;
 use super::*;
-use crate::pure::cluster::state::Member;
+use crate::cluster::state::Member;
 use raft::Storage;
 
 /// One of three, with the first snapshot and nothing else.

@@ -1,9 +1,9 @@
 //! What flows begin with, and how long each of their steps may take.
 use super::*;
-use crate::pure::chart::Name;
-use crate::pure::machine::Delay;
-use crate::pure::machine::any::JournalEntry;
-use crate::pure::operation::WipePermission;
+use crate::chart::Name;
+use crate::machine::Delay;
+use crate::machine::any::JournalEntry;
+use crate::operation::WipePermission;
 
 struct Nowhere;
 

@@ -1,9 +1,9 @@
 //! The actions of the flow `node`: what it takes over from a report or a situation.
 use super::{Action, Node};
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::machine::Input;
-use crate::pure::node::situation::{LeaseStatus, Situation};
-use crate::pure::operation::{REINITIALIZE, Report, WipePermission};
+use crate::cluster::sync::SyncStep;
+use crate::machine::Input;
+use crate::node::situation::{LeaseStatus, Situation};
+use crate::operation::{REINITIALIZE, Report, WipePermission};
 
 impl Node {
     /// The actions that need no situation.
@@ -104,11 +104,11 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::FailoverRequest;
-    use crate::pure::flow::node::State;
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::node::situation::{HandOver, OperatorRequests};
-    use crate::pure::operation::ReinitOptions;
+    use crate::cluster::state::FailoverRequest;
+    use crate::flow::node::State;
+    use crate::machine::{Machine, Record};
+    use crate::node::situation::{HandOver, OperatorRequests};
+    use crate::operation::ReinitOptions;
 
     /// Else the member of an earlier switchover gets the lease, and a copy is made as the operator no longer wants it.
     #[test]

@@ -1,7 +1,7 @@
 //! The conditions of the edges of the flow `node`.
 use super::{Guard, Node};
-use crate::pure::node::assess::{Assessment, assess, may_be_rebuilt};
-use crate::pure::node::situation::{LeaseStatus, Situation};
+use crate::node::assess::{Assessment, assess, may_be_rebuilt};
+use crate::node::situation::{LeaseStatus, Situation};
 
 /// True when this guard holds in this situation.
 pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {

@@ -1,15 +1,15 @@
 //! Where the node's machine goes.
 use super::*;
-use crate::pure::chart::Name;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::cluster::state::Sync;
-use crate::pure::machine::{Machine, Record};
-use crate::pure::node::situation::{
+use crate::chart::Name;
+use crate::cluster::command::Command;
+use crate::cluster::facts::DataDirectory;
+use crate::cluster::state::Sync;
+use crate::machine::{Machine, Record};
+use crate::node::situation::{
     KnownCluster, LeaseStatus, LocalServer, OperatorRequests, SyncStatus,
 };
-use crate::pure::operation::FlowInput;
-use crate::pure::postgres::lsn::Lsn;
+use crate::operation::FlowInput;
+use crate::postgres::lsn::Lsn;
 
 pub(super) fn source(member: &str) -> Source {
     Source { member: member.into(), host: "h".into(), port: 1, slot: None }

@@ -1,8 +1,8 @@
 //! The work that belongs to the states of the flow `node`.
 use super::{Activity, Node};
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::operation::{FlowInput, Operation, Release, StartAs, StopMode, WipePermission};
+use crate::cluster::command::Command;
+use crate::cluster::sync::SyncStep;
+use crate::operation::{FlowInput, Operation, Release, StartAs, StopMode, WipePermission};
 
 /// The operation for a state with this activity.
 pub fn operation(node: &Node, activity: Activity) -> Operation {
@@ -134,8 +134,8 @@ fn forgets_remote(epoch: u64) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::cluster::state::FailoverRequest;
-    use crate::pure::operation::ReinitOptions;
+    use crate::cluster::state::FailoverRequest;
+    use crate::operation::ReinitOptions;
 
     /// The operator may have given another order since.
     #[test]

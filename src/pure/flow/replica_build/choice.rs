@@ -1,7 +1,7 @@
 //! The choice of a build: the servers that it copies from, and the methods that it tries.
 use super::{BASEBACKUP, Event, ReplicaBuild};
-use crate::pure::machine::Input;
-use crate::pure::operation::{Method, Offer, OfferKind, ReinitOptions, Source};
+use crate::machine::Input;
+use crate::operation::{Method, Offer, OfferKind, ReinitOptions, Source};
 
 impl ReplicaBuild {
     /// The next method that can be run in this round.

@@ -2,8 +2,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::ReplicaBuild;
-use crate::pure::chart::Name;
-use crate::pure::machine::Input;
+use crate::chart::Name;
+use crate::machine::Input;
 
 /// Failures that are remembered and shown.
 const FAILURES_MAX: usize = 10;
@@ -68,9 +68,9 @@ impl ReplicaBuild {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::flow::replica_build::{Delay, State};
-    use crate::pure::machine::{Machine, Record};
-    use crate::pure::operation::{Method, ReinitOptions, WipePermission};
+    use crate::flow::replica_build::{Delay, State};
+    use crate::machine::{Machine, Record};
+    use crate::operation::{Method, ReinitOptions, WipePermission};
 
     /// The other site refused the login of one node, which had the right to begin the standby cluster, and kept it for
     /// ever. Promise P7.

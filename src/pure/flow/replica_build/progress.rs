@@ -1,6 +1,6 @@
 //! A build as operators see it while it runs.
 use super::{Failure, ReplicaBuild, State};
-use crate::pure::cluster::facts::BuildProgress;
+use crate::cluster::facts::BuildProgress;
 
 impl ReplicaBuild {
     /// The build in this state, for operators; without bytes, which only the host counts.

@@ -5,9 +5,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::ReplicaBuild;
-use crate::pure::cluster::Millis;
-use crate::pure::machine::Input;
-use crate::pure::operation::{Report, StartFault};
+use crate::cluster::Millis;
+use crate::machine::Input;
+use crate::operation::{Report, StartFault};
 
 /// Ends of PostgreSQL on one copy, not known to be the copy's fault, after which it is replaced: with
 /// the pauses between them ten minutes, as long as recovery waits for WAL that is missing.
@@ -66,10 +66,10 @@ fn found(input: &Input<ReplicaBuild>) -> Option<StartFault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pure::chart::Implementation;
-    use crate::pure::flow::replica_build::{Action, Delay, Event, State};
-    use crate::pure::machine::{Flow, Machine, Record};
-    use crate::pure::operation::{ReinitOptions, WipePermission};
+    use crate::chart::Implementation;
+    use crate::flow::replica_build::{Action, Delay, Event, State};
+    use crate::machine::{Flow, Machine, Record};
+    use crate::operation::{ReinitOptions, WipePermission};
 
     fn build() -> ReplicaBuild {
         let permission = WipePermission::OwnLeftovers;

@@ -1,8 +1,8 @@
 //! The rules among flows, one by one.
 use super::*;
-use crate::pure::flow::demote::Demote;
-use crate::pure::machine::{Flow, Machine};
-use crate::pure::operation::StopMode;
+use crate::flow::demote::Demote;
+use crate::machine::{Flow, Machine};
+use crate::operation::StopMode;
 
 /// Keeps the last record; may refuse.
 #[derive(Default)]

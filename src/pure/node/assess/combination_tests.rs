@@ -3,10 +3,8 @@ use std::collections::BTreeSet;
 
 use super::tests::{CLUSTER, present, upstream};
 use super::*;
-use crate::pure::node::situation::{
-    KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus,
-};
-use crate::pure::operation::Remote;
+use crate::node::situation::{KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus};
+use crate::operation::Remote;
 
 fn inspections() -> Vec<Inspection> {
     let data = [

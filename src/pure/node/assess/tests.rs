@@ -1,10 +1,10 @@
 //! The assessment of one node, in one condition after the other.
 use super::*;
-use crate::pure::node::situation::{
+use crate::node::situation::{
     Demotion, KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus,
 };
-use crate::pure::operation::Remote;
-use crate::pure::postgres::lsn::Lsn;
+use crate::operation::Remote;
+use crate::postgres::lsn::Lsn;
 
 pub(super) const CLUSTER: &str = "771";
 

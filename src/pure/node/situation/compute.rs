@@ -7,15 +7,15 @@ use super::{
     HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Situation, Sources,
     SyncStatus,
 };
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::eligibility::{Candidate, Election};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::rank::furthest;
-use crate::pure::cluster::schedule::is_stale;
-use crate::pure::cluster::state::{FailoverRequest, Purpose};
-use crate::pure::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
-use crate::pure::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
-use crate::pure::operation::RejoinRules;
+use crate::cluster::RaftId;
+use crate::cluster::eligibility::{Candidate, Election};
+use crate::cluster::facts::Facts;
+use crate::cluster::rank::furthest;
+use crate::cluster::schedule::is_stale;
+use crate::cluster::state::{FailoverRequest, Purpose};
+use crate::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
+use crate::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
+use crate::operation::RejoinRules;
 
 impl Situation {
     /// The situation that these sources describe.

@@ -1,10 +1,10 @@
 //! The standby cluster that this is, if it is one, and its remote.
 use super::{Demotion, Sources, StandbyStatus};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::facts::RemoteFacts;
-use crate::pure::cluster::remote::{RemoteRelation, is_behind_remote, standing};
-use crate::pure::config::StandbyCluster;
-use crate::pure::operation::{Remote, Source};
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::RemoteFacts;
+use crate::cluster::remote::{RemoteRelation, is_behind_remote, standing};
+use crate::config::StandbyCluster;
+use crate::operation::{Remote, Source};
 
 /// The standby section in force, with this node's own inspection of the remote.
 pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus {

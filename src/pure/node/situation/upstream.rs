@@ -3,12 +3,12 @@ use std::cmp::Ordering;
 use std::iter;
 
 use super::{LeaseStatus, Sources};
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::remote::remote_lacks_timeline;
-use crate::pure::cluster::state::Initialize;
-use crate::pure::operation::{Offer, OfferKind, Remote, Source};
-use crate::pure::postgres::slot::slot_name;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::facts::Facts;
+use crate::cluster::remote::remote_lacks_timeline;
+use crate::cluster::state::Initialize;
+use crate::operation::{Offer, OfferKind, Remote, Source};
+use crate::postgres::slot::slot_name;
+use crate::postgres::state::PgState;
 
 /// Positions closer than this count as equal: then the less busy one is preferred.
 const LAG_STEP_BYTES: u64 = 16 << 20;

@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::state::{Lease, Pause, Purpose};
-use crate::pure::config::Tags;
+use crate::cluster::state::{Lease, Pause, Purpose};
+use crate::config::Tags;
 
 fn slot(name: &str, at: u64) -> Slot {
     Slot { name: name.into(), physical: true, restart_lsn: Lsn(at), ..Slot::default() }

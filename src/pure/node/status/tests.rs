@@ -1,5 +1,5 @@
 use super::*;
-use crate::pure::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
+use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 
 pub(super) fn seen<'a>(
     state: State,

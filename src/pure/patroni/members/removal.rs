@@ -1,8 +1,8 @@
 //! The terms of `DELETE /members/NAME`, as its query has them.
 use serde_json::Value;
 
-use crate::pure::patroni::Answer;
-use crate::pure::patroni::reinit::flag;
+use crate::patroni::Answer;
+use crate::patroni::reinit::flag;
 
 /// What a request for a removal says beside the member's name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 use super::*;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::node_key::NodeKey;
-use crate::pure::cluster::state::{Lease, Purpose};
-use crate::pure::config::{Dynamic, load};
-use crate::pure::view::{Heard, LocalView, PeerView};
+use crate::cluster::facts::Facts;
+use crate::cluster::node_key::NodeKey;
+use crate::cluster::state::{Lease, Purpose};
+use crate::config::{Dynamic, load};
+use crate::view::{Heard, LocalView, PeerView};
 
 /// Four voters, the last of which was silent for `silent_ms`.
 fn view(silent_ms: u64, connected: bool) -> View {
@@ -173,7 +173,7 @@ fn of_two_members_with_one_name_the_dead_one_is_removed() {
 
 #[test]
 fn the_outcome_is_what_the_log_says() {
-    use crate::pure::cluster::state::Kept;
+    use crate::cluster::state::Kept;
     let mut view = view(90_000, false);
     assert_eq!(outcome(&view, 4, "n4", 7), None);
     view.cluster.kept = Some(Kept { id: 4, index: 7, reason: "an earlier order".into() });

@@ -2,11 +2,11 @@
 use serde_json::json;
 
 use super::*;
-use crate::pure::cluster::facts::Facts;
-use crate::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose};
-use crate::pure::config::load;
-use crate::pure::postgres::state::PgState;
-use crate::pure::view::{Heard, LocalView, PeerView, View};
+use crate::cluster::facts::Facts;
+use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose};
+use crate::config::load;
+use crate::postgres::state::PgState;
+use crate::view::{Heard, LocalView, PeerView, View};
 
 fn paused(sql: [Option<SqlFacts>; 2]) -> View {
     let member = |name: &str| Member { name: name.into(), ..Member::default() };

@@ -1,10 +1,10 @@
 //! Explains to the client why the candidates of a switchover cannot take over quickly.
 use super::verdicts;
-use crate::pure::cluster::eligibility::may_lead;
-use crate::pure::cluster::readiness::{Obstacle, reported_obstacle};
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::patroni::snapshot::Snapshot;
-use crate::pure::view::View;
+use crate::cluster::eligibility::may_lead;
+use crate::cluster::readiness::{Obstacle, reported_obstacle};
+use crate::cluster::state::FailoverRequest;
+use crate::patroni::snapshot::Snapshot;
+use crate::view::View;
 
 /// Returns the reason to refuse `request`, if waiting cannot help any eligible candidate.
 pub(super) fn refusal(snapshot: &Snapshot, request: &FailoverRequest) -> Option<String> {
@@ -22,7 +22,7 @@ pub(super) fn cancellation(view: &View, request: &FailoverRequest) -> Option<Str
 }
 
 /// Returns true if any standby reports an obstacle that leads to a refusal.
-pub(crate) fn has_permanent_obstacle(view: &View) -> bool {
+pub fn has_permanent_obstacle(view: &View) -> bool {
     obstacles(view, &FailoverRequest::default()).iter().any(|(_, found)| found.is_permanent())
 }
 

@@ -1,9 +1,9 @@
 //! Consumers of logical decoding that a switchover would cut off: the next leader lacks their slots, and they would have
 //! to begin anew.
-use crate::pure::cluster::slots::logical::wanted;
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::patroni::Answer;
-use crate::pure::patroni::snapshot::{Snapshot, answering};
+use crate::cluster::slots::logical::wanted;
+use crate::cluster::state::FailoverRequest;
+use crate::patroni::Answer;
+use crate::patroni::snapshot::{Snapshot, answering};
 
 use super::verdicts;
 

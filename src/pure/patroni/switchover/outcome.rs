@@ -1,7 +1,7 @@
 //! The outcome of an accepted request, for the caller that waits for it.
 use super::{Accepted, Action, candidates};
-use crate::pure::patroni::Answer;
-use crate::pure::view::View;
+use crate::patroni::Answer;
+use crate::view::View;
 
 /// Time in seconds that the caller waits for the outcome.
 pub fn patience_s(loop_wait_ms: u64) -> u64 {

@@ -2,9 +2,9 @@
 use serde_json::{Map, Value};
 
 use super::{Accepted, Action, check};
-use crate::pure::cluster::RaftId;
-use crate::pure::patroni::Answer;
-use crate::pure::patroni::snapshot::Snapshot;
+use crate::cluster::RaftId;
+use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
 
 /// The same checks as without a leader; `down` is the one that the operator names.
 pub fn in_place_of(

@@ -1,5 +1,5 @@
 use super::*;
-use crate::pure::config::Secret;
+use crate::config::Secret;
 use proptest::prelude::*;
 
 /// The keywords by which libpq detects a dead peer.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::pure::postgres::settings::quoted;
+use crate::postgres::settings::quoted;
 use serde_json::json;
 
 fn map(value: Value) -> Map<String, Value> {

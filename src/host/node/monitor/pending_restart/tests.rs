@@ -2,9 +2,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use super::*;
-use crate::host::node::made_up::MadeUp;
-use crate::host::postgres::made_up::answering;
-use crate::pure::cluster::sql_facts::SqlFacts;
+use crate::node::made_up::MadeUp;
+use crate::postgres::made_up::answering;
+use surus_pure::cluster::sql_facts::SqlFacts;
 
 /// After one question without an answer none was shown until PostgreSQL had read its files once more.
 #[actix::test]

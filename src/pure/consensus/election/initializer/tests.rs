@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, InitializeFailure, Member};
-use crate::pure::consensus::context::{Example, Role, Settings};
-use crate::pure::consensus::io::Outbox;
-use crate::pure::consensus::message::Greeting;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, InitializeFailure, Member};
+use crate::consensus::context::{Example, Role, Settings};
+use crate::consensus::io::Outbox;
+use crate::consensus::message::Greeting;
 
 /// The other member may have the data that the cluster is to begin with.
 #[test]

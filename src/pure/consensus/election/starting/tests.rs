@@ -2,14 +2,14 @@ use serde_json::{Value, json};
 
 use super::super::Election;
 use super::*;
-use crate::pure::cluster::facts::Phase;
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
-use crate::pure::consensus::context::Example;
-use crate::pure::consensus::io::Outbox;
-use crate::pure::consensus::message::Greeting;
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
+use crate::cluster::facts::Phase;
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
+use crate::consensus::context::Example;
+use crate::consensus::io::Outbox;
+use crate::consensus::message::Greeting;
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
 
 /// An election between the running standby n1, at position 500, and n2, which does not run yet.
 struct Case {

@@ -1,8 +1,8 @@
 //! The promises that a leader goes on by, as operators see them.
 use super::Failsafe;
-use crate::pure::cluster::Millis;
-use crate::pure::consensus::context::Context;
-use crate::pure::view::Promises;
+use crate::cluster::Millis;
+use crate::consensus::context::Context;
+use crate::view::Promises;
 
 impl Failsafe {
     /// The promises so far; `None` while an arbiter answers, and where the mode is off. `deadline`: that of the lease,
@@ -33,9 +33,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::pure::cluster::state::{ClusterState, Failsafe as Known, Lease, Member, Purpose};
-    use crate::pure::consensus::context::Example;
-    use crate::pure::consensus::lease::Renewal;
+    use crate::cluster::state::{ClusterState, Failsafe as Known, Lease, Member, Purpose};
+    use crate::consensus::context::Example;
+    use crate::consensus::lease::Renewal;
 
     /// The operator has to know whose silence stops the leader.
     /// Spec: FS-29.

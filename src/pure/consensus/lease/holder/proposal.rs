@@ -1,9 +1,9 @@
 //! Proposals that a holder makes about its own lease, each repeated until the log has it.
 use super::Holder;
-use crate::pure::cluster::Millis;
-use crate::pure::cluster::command::Command;
-use crate::pure::cluster::state::Lease;
-use crate::pure::consensus::context::Context;
+use crate::cluster::Millis;
+use crate::cluster::command::Command;
+use crate::cluster::state::Lease;
+use crate::consensus::context::Context;
 
 /// A proposal that was not applied is made again after this long.
 const REPEAT_MS: Millis = 1000;

@@ -2,9 +2,9 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::pure::cluster::NEVER;
-use crate::pure::cluster::state::{ClusterState, Failsafe as Known, Member, Pause, Purpose};
-use crate::pure::consensus::context::{Example, Role};
+use crate::cluster::NEVER;
+use crate::cluster::state::{ClusterState, Failsafe as Known, Member, Pause, Purpose};
+use crate::consensus::context::{Example, Role};
 
 /// Node 1 holds the lease of epoch 4, for six seconds, and node 3 arbitrates.
 fn led(config: Value) -> Example {

@@ -1,8 +1,8 @@
 use std::convert::Infallible;
 
 use super::*;
-use crate::pure::cluster::state::{ClusterState, Pause, Purpose};
-use crate::pure::consensus::context::{Example, Role, Settings};
+use crate::cluster::state::{ClusterState, Pause, Purpose};
+use crate::consensus::context::{Example, Role, Settings};
 
 /// It may lack what it proposed itself before it was started again: the standbys that it waits
 /// for, for example.

@@ -6,7 +6,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::State;
-use crate::pure::cluster::RaftId;
+use crate::cluster::RaftId;
 
 const MAJORITY: &str = "a majority answers";
 const VOTES: &str = "in the end no member that could vote waits for a vote";

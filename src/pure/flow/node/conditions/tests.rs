@@ -1,14 +1,14 @@
 //! Each condition holds by its own change of the situation, and by no other.
 use super::super::tests::{cluster, server, source};
 use super::*;
-use crate::pure::chart::{Implementation, Name};
-use crate::pure::cluster::facts::DataDirectory;
-use crate::pure::cluster::state::FailoverRequest;
-use crate::pure::cluster::sync::SyncStep;
-use crate::pure::flow::node::{CHART, Event};
-use crate::pure::machine::Input;
-use crate::pure::node::situation::{Demotion, HandOver, LocalServer};
-use crate::pure::operation::{Remote, Report};
+use crate::chart::{Implementation, Name};
+use crate::cluster::facts::DataDirectory;
+use crate::cluster::state::FailoverRequest;
+use crate::cluster::sync::SyncStep;
+use crate::flow::node::{CHART, Event};
+use crate::machine::Input;
+use crate::node::situation::{Demotion, HandOver, LocalServer};
+use crate::operation::{Remote, Report};
 
 /// Each row of `deciding` stands for one assessment, and each assessment that calls for work has
 /// one row: the order of the rows does not matter.

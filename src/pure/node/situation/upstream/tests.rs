@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::super::tests::{cluster, facts, seen_by_a, sources};
-use crate::pure::cluster::RaftId;
-use crate::pure::cluster::facts::{BuildProgress, Facts, RemoteFacts};
-use crate::pure::cluster::sql_facts::SqlFacts;
-use crate::pure::cluster::state::ClusterState;
-use crate::pure::config::PostgresSettings;
-use crate::pure::node::situation::{LeaseStatus, Situation, Sources};
-use crate::pure::postgres::history::Switch;
-use crate::pure::postgres::lsn::Lsn;
-use crate::pure::postgres::state::PgState;
+use crate::cluster::RaftId;
+use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
+use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::state::ClusterState;
+use crate::config::PostgresSettings;
+use crate::node::situation::{LeaseStatus, Situation, Sources};
+use crate::postgres::history::Switch;
+use crate::postgres::lsn::Lsn;
+use crate::postgres::state::PgState;
 
 fn upstream(cluster: &ClusterState, tags: Value) -> Option<String> {
     seen_by_a(cluster, tags, None).upstream.map(|source| source.member)

@@ -119,7 +119,8 @@ impl Chart {
 
     /// Reads a chart in the format of Surus 0.1.0, which has no `tags`. A final state is a failure
     /// if it is named `failed`. Returns `None` if the chart has tags or is not sound.
-    pub(crate) fn parse_untagged(json: &str) -> Option<Chart> {
+    #[doc(hidden)]
+    pub fn parse_untagged(json: &str) -> Option<Chart> {
         source::parse_untagged(json)
     }
 

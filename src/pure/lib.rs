@@ -2,7 +2,6 @@
 //!
 //! Time arrives as a value, randomness arrives as a value, maps are ordered. Pure code does not
 //! log: its records are the log, and the host prints them.
-pub mod chart;
 pub mod cluster;
 pub mod config;
 pub mod consensus;
@@ -10,7 +9,7 @@ pub mod doctor;
 pub mod dump;
 pub mod flow;
 pub mod guard;
-pub(crate) mod keepalive;
+pub mod keepalive;
 pub mod machine;
 pub mod node;
 pub mod operation;
@@ -22,3 +21,5 @@ pub mod replay;
 pub mod shared;
 pub mod view;
 pub mod watchdog;
+
+pub use surus_statechart as chart;

@@ -46,6 +46,8 @@ pub mod signals;
 pub mod snapshot_key;
 pub mod store;
 mod systemd;
+#[cfg(test)]
+mod testing;
 pub mod ticker;
 pub mod watchdog;
 mod without_root;

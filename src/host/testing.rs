@@ -1,0 +1,8 @@
+//! Support for unit tests that run a part of the test in a child process.
+
+/// Returns the arguments that make the test binary run only the test `name`. `module` is the
+/// caller's `module_path!()`.
+pub(crate) fn only_test(module: &str, name: &str) -> [String; 2] {
+    let (_crate_name, module) = module.split_once("::").expect("the test is in a module");
+    [format!("{module}::{name}"), String::from("--exact")]
+}
