@@ -3,7 +3,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
-use surus::host::{guard, init, panics, run, signals};
+use surus::host::daemon::{panics, pid1, run, signals};
+use surus::host::guard;
 use surus::tools::{barman, patroni, quorum_loss, rejoin, snapshot, wale};
 use surus::{ctl, demo};
 
@@ -100,7 +101,7 @@ fn main() {
     // Before anything else is set up: the guard depends on as little as possible.
     match rest.next() {
         Some(command) if command == "guard" => guard::process::main(rest),
-        Some(command) if command == "run" && init::is_first() => std::process::exit(init::run()),
+        Some(command) if command == "run" && pid1::is_first() => std::process::exit(pid1::run()),
         Some(command) if command == "run" => signals::hold(),
         _ => {}
     }
@@ -110,8 +111,8 @@ fn main() {
     }
     match name.as_str() {
         "patroni_wale_restore" => std::process::exit(wale::run(&wale::WaleArgs::parse())),
-        "patroni" | "patroni_raft_controller" if init::is_first() => {
-            std::process::exit(init::run());
+        "patroni" | "patroni_raft_controller" if pid1::is_first() => {
+            std::process::exit(pid1::run());
         }
         "patroni" | "patroni_raft_controller" => {
             signals::hold();

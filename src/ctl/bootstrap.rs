@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 
 use super::output::line;
+use surus_host::config::local_member::local_host;
 use surus_host::config::{find_bin_dir, load_file};
-use surus_host::member::local_host;
+use surus_host::os::account::Account;
+use surus_host::os::fs::Files;
+use surus_host::os::procfs::beside;
 use surus_host::postgres::Connection;
-use surus_host::postgres::account::Account;
-use surus_host::postgres::bootstrap_marker::trusting_hba;
-use surus_host::postgres::create::{
+use surus_host::postgres::datadir::bootstrap_marker::trusting_hba;
+use surus_host::postgres::provision::initdb::{
     POST_BOOTSTRAP_OPTIONS, bootstrap_arguments, initdb_arguments, script_dsn,
 };
-use surus_host::postgres::files::Files;
-use surus_host::postgres::processes::beside;
 use surus_pure::config::command_words;
 use surus_pure::config::redact::redacted_text;
 use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Postgresql};

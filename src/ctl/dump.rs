@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::client::{self, Client};
 use super::{Outcome, Stop, output};
-use surus_host::dump::from_state_dir;
+use surus_host::storage::offline_dump::from_state_dir;
 use surus_pure::dump::SCHEMA;
 use surus_pure::dump::text::text;
 use surus_pure::patroni::json::dumps;

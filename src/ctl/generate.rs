@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::output::yaml;
 use surus_host::postgres::Connection;
-use surus_host::postgres::home_files::with_home_files;
-use surus_host::postgres::session::Session;
+use surus_host::postgres::client::libpq_defaults::with_home_files;
+use surus_host::postgres::client::session::Session;
 use surus_pure::config::Secret;
 use surus_pure::postgres::conninfo::parse_conninfo;
 use surus_pure::postgres::hba_login::{Login, Way, refusal};

@@ -13,8 +13,8 @@ use super::members::{self, Member};
 use super::output::{self, Column, Row, line};
 use super::{Outcome, list};
 use login::Login;
-use surus_host::postgres::refusal::sqlstate;
-use surus_host::postgres::session::{CONNECT_TIMEOUT, Session, Table};
+use surus_host::postgres::client::error::sqlstate;
+use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
 use surus_pure::config::scalar::python_text;
 use surus_pure::problem::Problem;
 
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::made_up;
-    use surus_host::postgres::made_up::{answering, listening};
+    use surus_host::postgres::testing::{answering, listening};
 
     #[test]
     fn an_error_is_its_sqlstate() {

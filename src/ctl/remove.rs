@@ -10,7 +10,7 @@ use super::list;
 use super::output::line;
 use super::row::Layout;
 use super::{Outcome, Stop, prompt};
-use surus_host::{dump, removal};
+use surus_host::storage::{decommission, offline_dump};
 use surus_pure::config::Config;
 
 const AWARE: &str = "Yes I am aware";
@@ -44,14 +44,14 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         );
         return Err(text.into());
     }
-    if !removal::is_there(&config.raft.data_dir)? {
+    if !decommission::is_there(&config.raft.data_dir)? {
         let place = config.raft.data_dir.display();
         line(&format!("Nothing to remove: {place} holds no state of cluster {scope}"));
         return Ok(());
     }
     is_meant(scope, |question| prompt::ask(question, None))?;
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
-    let aside = removal::move_aside(&config.raft.data_dir, data_dir)?;
+    let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
     line(&format!(
         "This node's state of cluster {scope} now lies in {}. The same is to be done on every other node.",
         aside.display()
@@ -75,7 +75,7 @@ fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcom
 
 /// The members that the stopped daemon's state remembers, as `/cluster` has them.
 fn stopped(config: &Config) -> Value {
-    let cluster = dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
+    let cluster = offline_dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
     let members = cluster["members"].as_object().into_iter().flatten().map(|(_, member)| {
         let url = member["conn_url"].as_str().unwrap_or_default();
         let at =

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Error, Result, ensure};
 
 use super::plan::Plan;
-use surus_host::programs::{find_bin_dir, program_version};
+use surus_host::config::bin_dir::{find_bin_dir, program_version};
 use surus_pure::config::load;
 use surus_pure::postgres::version::MANAGED;
 

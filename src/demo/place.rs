@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{NODES_MAX, Passwords, Plan, Ports};
 use super::{DemoArgs, binaries, leftover};
-use surus_host::postgres::account::Account;
+use surus_host::os::account::Account;
 
 mod files;
 

@@ -1,5 +1,9 @@
 //! The configuration's files and environment.
-mod conditions;
+pub mod bin_dir;
+pub mod directories;
+mod host_check;
+pub mod local_member;
+pub mod permissions;
 mod prerequisites;
 mod settings;
 
@@ -11,17 +15,17 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::environment::is_private_variable;
-use super::exposed::{exposed_secret, exposure};
-use super::postgres::account::Account;
+use super::os::account::Account;
+use super::os::environment::is_private_variable;
+use permissions::{exposed_secret, exposure};
 use surus_pure::config::faults::Place;
 use surus_pure::config::{
     self, Config, Fault, Reading, named_password_files, password_file, read_for_client, read_parts,
 };
 
-pub use super::programs::find_bin_dir;
-pub use conditions::check_settings;
-pub use conditions::{check_host, check_ports, raft_pki, raft_pki_at_start};
+pub use bin_dir::find_bin_dir;
+pub use host_check::check_settings;
+pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use prerequisites::check_prerequisites;
 
 /// The variable that carries a whole configuration where there is no file.

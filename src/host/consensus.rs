@@ -2,9 +2,14 @@
 //!
 //! Gives the inputs of peers, log and node to [`consensus::Consensus`] and carries out its outputs
 //! in order. Moves the guard's deadline by a plain store to shared memory.
+pub mod key_rotation;
+pub mod keyring;
 mod mailbox;
 mod over_rest;
 mod peer_event;
+pub mod snapshot_key;
+pub(crate) mod start;
+pub(crate) mod state_dir_advice;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +24,15 @@ pub use mailbox::{
 };
 pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 
-use crate::clock;
-use crate::complaints::Complaints;
-use crate::deadline::{SharedDeadline, lock};
-use crate::fence::{fence, halt};
-use crate::frame::Frame;
-use crate::keyring::Keyring;
+use crate::consensus::keyring::Keyring;
+use crate::fatal::{fence, halt};
+use crate::guard::deadline::{SharedDeadline, lock};
+use crate::guard::watchdog_device::Watchdog;
+use crate::log::rate_limit::Complaints;
+use crate::os::clock;
+use crate::peer::frame::Frame;
 use crate::peer::{Hello, Peers};
-use crate::store::{Identity, LogWrite, LogWriter};
-use crate::watchdog::Watchdog;
+use crate::storage::raft_log::{Identity, LogWrite, LogWriter};
 use protobuf::Message as _;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::command::Outcome;

@@ -1,16 +1,20 @@
 //! Fuzz targets for texts and messages that only the host parses; see `src/sim/fuzz` for the rest.
 mod consensus;
 
-use super::frame::{Frame, check_peer_message, check_raft_message};
 use super::peer::Hello;
+use super::peer::frame::{Frame, check_peer_message, check_raft_message};
 use super::peer::fuzz::certificate;
 pub use super::peer::fuzz::{handshake, join_token};
 use super::peer::handshake::{Greeting as Opened, judge};
 use super::peer::wire::{self, Wire};
-use super::postgres::bootstrap_marker::BootstrapMarker;
-use super::postgres::{check_settings, passfile, replica, upstream};
+use super::postgres::client::passfile;
+use super::postgres::conf::validate;
+use super::postgres::datadir::bootstrap_marker::BootstrapMarker;
+use super::postgres::provision::basebackup;
+use super::postgres::replication::identify_system;
+use super::rest::auth::access;
 pub use super::rest::fuzz::rest_listener;
-use super::rest::{access, read};
+use super::rest::routes::read;
 use surus_pure::config::HostPort;
 use surus_pure::postgres::recovery;
 
@@ -60,16 +64,16 @@ pub fn host_texts(bytes: &[u8]) {
     let (first, second) = text.split_once('\0').unwrap_or((&text, ""));
     match which % 8 {
         0 => {
-            let options = replica::long_options(&text);
+            let options = basebackup::long_options(&text);
             assert!(options.iter().all(|name| !name.contains(char::is_whitespace)));
         }
-        1 => drop(check_settings::reason(&[first.to_owned(), second.to_owned()])),
-        2 => drop(upstream::probed(&text)),
+        1 => drop(validate::reason(&[first.to_owned(), second.to_owned()])),
+        2 => drop(identify_system::probed(&text)),
         3 => {
             let merged = passfile::merge(first, second);
             assert_eq!(passfile::merge(&merged, second), merged, "a line is put in once");
         }
-        4 => drop(super::secrets::shown(&text)),
+        4 => drop(super::log::redact::shown(&text)),
         5 => {
             let clean = recovery::without_recovery(&text);
             assert_eq!(recovery::without_recovery(&clean), clean);

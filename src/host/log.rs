@@ -2,6 +2,8 @@
 mod files;
 mod line;
 mod queue;
+pub(crate) mod rate_limit;
+pub mod redact;
 
 use std::io::{self, Write};
 use std::path::Path;

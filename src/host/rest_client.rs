@@ -8,12 +8,12 @@
 //! Invariant: a password leaves this host over TLS alone. Members without `restapi.certfile` are then known by the
 //! certificates that they have told the cluster, others by those that the section `ctl` trusts.
 mod cluster;
-mod doors;
-mod encrypted;
-mod local;
-mod pins;
+mod endpoints;
+mod local_socket;
+mod pinning;
 mod stream;
 mod tcp;
+mod tls;
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
@@ -25,17 +25,17 @@ use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector};
 
-use self::doors::stays_here;
-use self::encrypted::Encrypting;
-use self::local::Local;
-use self::pins::Pins;
+use self::endpoints::stays_here;
+use self::local_socket::Local;
+use self::pinning::Pins;
 use self::tcp::Tcp;
-use super::rest::socket;
+use self::tls::Encrypting;
+use super::rest::server::unix_socket;
 use surus_pure::config::Config;
 use surus_pure::patroni::{basic_auth, json, rights};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub use self::doors::{base, configured_doors, own_doors};
+pub use self::endpoints::{base, configured_doors, own_doors};
 
 const CONNECT_WAIT: Duration = Duration::from_secs(2);
 const READ_WAIT: Duration = Duration::from_secs(5);
@@ -258,7 +258,7 @@ fn local(config: Option<&Config>) -> Local {
     let own = config.map(own_doors).unwrap_or_default();
     let address = |door: String| door.split_once("://").map(|(_, at)| at.to_owned());
     let addresses = own.into_iter().filter_map(address).collect();
-    Local { socket: dir.map(|dir| dir.join(socket::NAME)), addresses }
+    Local { socket: dir.map(|dir| dir.join(unix_socket::NAME)), addresses }
 }
 
 /// The JSON of a good answer.

@@ -203,7 +203,7 @@ impl Api {
     /// A line to the log file, with its time; to standard error without one, or when the disk is
     /// full.
     fn say(&self, sentence: &str) {
-        let line = format!("{} {sentence}\n", surus_host::clock::wall());
+        let line = format!("{} {sentence}\n", surus_host::os::clock::wall());
         let written = self.log.as_ref().map(|mut file| file.write_all(line.as_bytes()));
         if !matches!(written, Some(Ok(()))) {
             eprintln!("{sentence}");

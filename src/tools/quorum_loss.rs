@@ -14,10 +14,10 @@ use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, op
 use serde_json::{Value, json};
 
 use crate::ctl::{self, client, prompt};
-use surus_host::clock;
-use surus_host::journal::Journal;
-use surus_host::restored::{founding_record_of, restored};
-use surus_host::store::{Identity, LogStore, LogWrite, SledLog};
+use surus_host::os::clock;
+use surus_host::storage::journal::Journal;
+use surus_host::storage::load::{founding_record_of, restored};
+use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
 use surus_pure::cluster::RaftId;
 use surus_pure::consensus::quorum_loss::{Recovery, recover};
 use surus_pure::problem::{Problem, ResultExt, problem};

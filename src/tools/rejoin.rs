@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::ctl::client::{self, Client, parse};
 use crate::ctl::{self, output, prompt};
-use surus_host::removal;
+use surus_host::storage::decommission;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, problem};
 
@@ -33,7 +33,7 @@ pub fn run(args: &RejoinArgs) -> i32 {
 fn perform(args: &RejoinArgs) -> ctl::Outcome {
     let config = client::load_node(&args.config)?;
     let state_dir = &config.raft.data_dir;
-    if !removal::is_there(state_dir)? {
+    if !decommission::is_there(state_dir)? {
         let place = state_dir.display();
         output::line(&format!("{place} holds no state: start the daemon, and it joins."));
         return Ok(());
@@ -47,7 +47,7 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
         prompt::confirm(&format!("{} becomes a new member. Go on?", config.name))?;
     }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
-    let aside = removal::move_aside(state_dir, data_dir)?;
+    let aside = decommission::move_aside(state_dir, data_dir)?;
     output::line(&format!("Its old state lies in {} now. {}", aside.display(), next(&config)));
     Ok(())
 }

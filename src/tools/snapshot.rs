@@ -13,15 +13,16 @@ use serde_json::{Value, json};
 use super::quorum_loss::{keep_owner, note};
 use crate::ctl::client::{self, Client, Response, parse};
 use crate::ctl::{self, output, prompt};
-use surus_host::journal::Journal;
-use surus_host::member::member_of;
+use surus_host::config::local_member::member_of;
+use surus_host::os::account::Account;
+use surus_host::os::clock;
+use surus_host::os::fs::Files;
+use surus_host::os::rng::random_id;
 use surus_host::peer::OwnKeys;
-use surus_host::postgres::account::Account;
-use surus_host::postgres::files::Files;
-use surus_host::restored::{founding_record_of, restored};
-use surus_host::rng::random_id;
-use surus_host::store::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
-use surus_host::{clock, removal};
+use surus_host::storage::decommission;
+use surus_host::storage::journal::Journal;
+use surus_host::storage::load::{founding_record_of, restored};
+use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
 use surus_pure::config::redact::redacted;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::consensus::quorum_loss::last_state;
@@ -203,7 +204,7 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
         return Err("a witness holds no data: restore on a node with a PostgreSQL".into());
     };
     let dir = &config.raft.data_dir;
-    if removal::is_there(dir)? {
+    if decommission::is_there(dir)? {
         return Err(problem!(
             "{} holds the state of a cluster: stop Surus on this node and move that aside first; if it is whole, \
              start the nodes as they are, or see `surus recover`",

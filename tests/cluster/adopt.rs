@@ -3,7 +3,7 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::postgres::account::Account;
+use surus::host::os::account::Account;
 
 use super::cluster::{Cluster, Spec, wait_until};
 use super::http;

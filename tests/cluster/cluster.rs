@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use surus::host::os::account::Account;
 use surus::host::postgres::Server;
-use surus::host::postgres::account::Account;
 
 pub use super::node::{Address, Node};
 use super::ports::free_ports;

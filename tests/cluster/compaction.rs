@@ -2,7 +2,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
-use surus::host::store::SledLog;
+use surus::host::storage::raft_log::SledLog;
 
 use super::cluster::{Cluster, Spec, wait_until};
 use super::http;

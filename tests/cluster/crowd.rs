@@ -136,7 +136,7 @@ fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
 
 /// Fails at once where this process may not hold so many connections.
 fn raise_limit() {
-    surus::host::descriptors::raise_limit();
+    surus::host::os::rlimit::raise_limit();
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     // The hard limit is for root to raise.
     let more = Rlimit { current: Some(DESCRIPTORS), maximum: Some(DESCRIPTORS) };

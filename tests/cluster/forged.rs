@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
-use surus::host::store::{PrivateKey, SledLog};
+use surus::host::storage::raft_log::{PrivateKey, SledLog};
 use surus::pure::config::HostPort;
 use surus::pure::consensus::lease::Nonce;
 use surus::pure::consensus::message::PeerMessage;

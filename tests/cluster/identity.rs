@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
-use surus::host::store::{PrivateKey, SledLog};
+use surus::host::storage::raft_log::{PrivateKey, SledLog};
 use surus::pure::config::HostPort;
 
 use super::cluster::{Cluster, Spec, wait_until};

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use surus::host::postgres::account::Account;
+use surus::host::os::account::Account;
 
 use super::cluster::bin_dir;
 

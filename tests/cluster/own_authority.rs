@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use surus::host::config::load_file;
 use surus::host::peer::{Access, Hello, Key, OwnKeys, PeerEvent, Peers, Pki};
-use surus::host::store::PrivateKey;
+use surus::host::storage::raft_log::PrivateKey;
 use surus::pure::config::HostPort;
 
 use super::authority::{Authority, KINDS};

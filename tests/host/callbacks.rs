@@ -1,7 +1,7 @@
 //! The operator's callbacks, as programs.
 use std::time::Duration;
 
-use surus::host::postgres::callback::{Action, Call, Callbacks};
+use surus::host::postgres::process::callback::{Action, Call, Callbacks};
 
 use super::program::{alive, line_of, text, until};
 

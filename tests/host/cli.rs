@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use surus::host::postgres::account::Account;
+use surus::host::os::account::Account;
 
 struct Said {
     code: i32,

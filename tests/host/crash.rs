@@ -8,10 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::journal::Journal;
-use surus::host::node::scheduled_restart::ScheduledRestart;
-use surus::host::private;
-use surus::host::store::{LogStore, LogWrite, SledLog};
+use surus::host::node::api::scheduled_restart::ScheduledRestart;
+use surus::host::os::private_file;
+use surus::host::storage::journal::Journal;
+use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
 use tempfile::TempDir;
 
 use crate::disk::{Loop, disk_with_power, make_image, or_skipped, run, text};
@@ -320,13 +320,13 @@ fn a_file_written_for_good_outlives_a_power_cut() {
     let home = TempDir::new().expect("a directory");
     let Some(disk) = disk_with_power(home.path()) else { return };
     let file = disk.mount.join("rest.pem");
-    private::write_for_good(&file, "trusted").expect("written");
+    private_file::write_for_good(&file, "trusted").expect("written");
     // An operator orders it once.
     let restart = json!({ "schedule": "2030-01-01T00:00:00+00:00" });
     ScheduledRestart::load(&disk.mount).set(restart.clone());
     disk.cut_power().expect("it has power");
     disk.restore_power().expect("no process uses it");
-    assert_eq!(private::read(&file).expect("it reads").as_deref(), Some("trusted"));
+    assert_eq!(private_file::read(&file).expect("it reads").as_deref(), Some("trusted"));
     assert_eq!(ScheduledRestart::load(&disk.mount).get(), Some(&restart));
 }
 

@@ -23,7 +23,7 @@ impl Stage {
         fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).expect("ours");
         let bin = root.path().join("bin");
         fs::create_dir(&bin).expect("it is new");
-        for name in surus::host::programs::PROGRAMS {
+        for name in surus::host::config::bin_dir::PROGRAMS {
             script(&bin.join(name), "echo 'postgres (PostgreSQL) 15.18'");
         }
         script(

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use surus::host::frame::{check_peer_message, check_raft_message};
-use surus::host::journal::Journal;
+use surus::host::peer::frame::{check_peer_message, check_raft_message};
 use surus::host::peer::{Hello, PeerEvent};
-use surus::host::restored::restored;
-use surus::host::store::SledLog;
+use surus::host::storage::journal::Journal;
+use surus::host::storage::load::restored;
+use surus::host::storage::raft_log::SledLog;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::quorum_loss::last_state;
 use surus::pure::consensus::saved::Saved;

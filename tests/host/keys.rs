@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
-use surus::host::store::PrivateKey;
+use surus::host::storage::raft_log::PrivateKey;
 use surus::pure::cluster::node_key::NodeKey;
 use surus::pure::cluster::state::{ClusterState, Member};
 use tokio::time::{sleep, timeout};

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use surus::host::postgres::processes::{self, kill_all};
-use surus::host::postgres::program::{Program, Stream};
-use surus::host::programs::{PROGRAMS, find_bin_dir};
+use surus::host::config::bin_dir::{PROGRAMS, find_bin_dir};
+use surus::host::os::procfs::{self, kill_all};
+use surus::host::postgres::process::command::{Program, Stream};
 use surus::pure::config::load;
 
 fn shell(script: &str, mark: &Path) -> Program {
@@ -158,8 +158,8 @@ async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
     let script = format!("sleep 300 & setsid sleep 301 & echo $$ $! > {}; wait", note.display());
     let mut left = Command::new("setsid")
         .args(["sh", "-c", &script])
-        .env(processes::MARK, dir.path())
-        .env(processes::LIFE, "1-1")
+        .env(procfs::MARK, dir.path())
+        .env(procfs::LIFE, "1-1")
         .stdout(Stdio::null())
         .spawn()
         .expect("started");
@@ -169,9 +169,9 @@ async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
     let own_pid = line_of(&own_note).await;
     let pids = line_of(&note).await;
     let mark = dir.path().display().to_string();
-    let life = processes::this_life();
-    until(|| processes::leftovers(&mark, &life).is_ok_and(|left| left.len() >= 3)).await;
-    let killed = kill_all(|| processes::leftovers(&mark, &life), true, Duration::from_secs(60));
+    let life = procfs::this_life();
+    until(|| procfs::leftovers(&mark, &life).is_ok_and(|left| left.len() >= 3)).await;
+    let killed = kill_all(|| procfs::leftovers(&mark, &life), true, Duration::from_secs(60));
     assert!(killed.expect("killed") >= 3);
     left.wait().expect("reaped");
     assert!(!pids.split(' ').any(alive));

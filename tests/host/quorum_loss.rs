@@ -8,9 +8,9 @@ use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType, HardState, Snapshot,
 };
 use serde_json::json;
-use surus::host::journal::Journal;
-use surus::host::restored::restored;
-use surus::host::store::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
+use surus::host::storage::journal::Journal;
+use surus::host::storage::load::restored;
+use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
 use surus::pure::cluster::command::Command as Change;
 use surus::pure::cluster::state::{ClusterState, Initialize, Member, Sync};
 use surus::pure::consensus::founding::FoundingRecord;

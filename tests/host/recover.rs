@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
 use serde_json::json;
-use surus::host::store::{Identity, LogStore, LogWrite, SledLog};
+use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
 use surus::pure::cluster::node_key::NodeKey;
 use surus::pure::cluster::state::{ClusterState, Initialize, Member};
 use surus::pure::consensus::saved::{Saved, Voucher};

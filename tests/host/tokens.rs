@@ -2,7 +2,7 @@
 //! that does not count is refused with its reason.
 use std::time::Duration;
 
-use surus::host::clock;
+use surus::host::os::clock;
 use surus::host::peer::{Access, Frame, Hello, OwnKeys, PeerEvent, Peers};
 use surus::pure::cluster::node_key::NodeKey;
 use surus::pure::cluster::state::ClusterState;

@@ -5,10 +5,10 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use surus::host::os::fs::Files;
 use surus::host::postgres::Server;
-use surus::host::postgres::conf_files::{ConfFiles, Signal};
-use surus::host::postgres::files::Files;
-use surus::host::postgres::timelines::Archiving;
+use surus::host::postgres::conf::files::{ConfFiles, Signal};
+use surus::host::postgres::recovery::timelines::Archiving;
 
 fn server(dir: &Path) -> Server {
     for name in ["data/pg_wal/archive_status", "data/global", "bin"] {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use surus::host::postgres::account::Account;
+use surus::host::os::account::Account;
 
 use crate::ports::free_ports;
 

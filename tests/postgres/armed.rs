@@ -2,9 +2,9 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use surus::host::deadline::lock;
+use surus::host::daemon::run;
+use surus::host::guard::deadline::lock;
 use surus::host::operations::guard;
-use surus::host::run;
 use surus::pure::operation::Operation;
 
 use crate::contract::Site;

@@ -3,12 +3,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surus::host::node::logical_slots;
-use surus::host::node::reload::reload;
-use surus::host::node::requests::keep_answering;
-use surus::host::postgres::start::Ready;
-use surus::host::postgres::stop::StoppedBy;
-use surus::host::request::Request;
+use surus::host::node::api::reload::reload;
+use surus::host::node::api::requests::keep_answering;
+use surus::host::node::slots::logical;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::postmaster::stop::StoppedBy;
+use surus::host::rest::handle::Request;
 use surus::pure::cluster::command::Command;
 use surus::pure::cluster::slots::logical::Known;
 use surus::pure::config::Dynamic;
@@ -102,7 +102,7 @@ async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
     let config = serde_json::json!({"slots": {"kept": {"type": "physical"}}});
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
     let node = site.0.clone();
-    let are_judged = || logical_slots::known(&node) == Ok(Known::default());
+    let are_judged = || logical::known(&node) == Ok(Known::default());
     assert!(!are_judged(), "logical ones may be out of date since it follows");
     let epoch = site.epoch();
     done(&mut site, Operation::ArmGuard { epoch }).await;

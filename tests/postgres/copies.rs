@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use surus::host::postgres::Server;
-use surus::host::postgres::copy_report::News;
-use surus::host::postgres::inspect::{COPIED, STARTED};
-use surus::host::postgres::method::{self, MethodCall};
-use surus::host::postgres::replica::{Call, Remote};
-use surus::host::postgres::start::Ready;
-use surus::host::postgres::tablespaces::tablespaces_of;
+use surus::host::postgres::datadir::inspect::{COPIED, STARTED};
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::provision::basebackup::{Call, Remote};
+use surus::host::postgres::provision::custom_method::{self, MethodCall};
+use surus::host::postgres::provision::progress::News;
+use surus::host::postgres::provision::tablespaces::tablespaces_of;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::config::{CustomMethod, ReplicaMethod};
 use surus::pure::operation::StopMode;
@@ -58,8 +58,8 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
     let told =
         MethodCall { scope: "demo", data_dir: &replica.data_dir, connstring: &from.conninfo };
     let run = async |restore: &ReplicaMethod| {
-        let arguments = method::arguments(restore, &told);
-        let call = Call { arguments, ..call(method::command(restore), false) };
+        let arguments = custom_method::arguments(restore, &told);
+        let call = Call { arguments, ..call(custom_method::command(restore), false) };
         replica.run_method(&call, &from, &mut |_| {}).await
     };
     run(&restore).await.expect("exit 0 without a copy");
@@ -150,7 +150,7 @@ async fn without_a_source_a_method_gets_no_passfile() {
         script(&place, "said.sh", &format!("echo \"[$PGPASSFILE] $@\" > {}", said.display()));
     let restore = ReplicaMethod { command, name: "restore".into(), ..ReplicaMethod::default() };
     let told = MethodCall { scope: "demo", data_dir: &server.data_dir, connstring: "" };
-    let arguments = method::arguments(&restore, &told);
+    let arguments = custom_method::arguments(&restore, &told);
     let call = Call { arguments, ..call(&restore.command, false) };
     server.run_method(&call, &Remote::default(), &mut |_| {}).await.expect("exit 0");
     let text = std::fs::read_to_string(&said).expect("said");

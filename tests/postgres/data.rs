@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use rustix::process::Signal as Unix;
 use surus::host::postgres::Server;
-use surus::host::postgres::query::Monitor;
-use surus::host::postgres::replica::Remote;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::provision::basebackup::Remote;
+use surus::host::postgres::replication::status::Monitor;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::slots::Step;
 use surus::pure::cluster::sql_facts::SqlFacts;

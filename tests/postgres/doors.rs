@@ -3,10 +3,10 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
+use surus::host::config::bin_dir::program_version;
 use surus::host::postgres::Server;
-use surus::host::postgres::removal::make_data_dir;
-use surus::host::postgres::start::Ready;
-use surus::host::programs::program_version;
+use surus::host::postgres::datadir::remove::make_data_dir;
+use surus::host::postgres::postmaster::start::Ready;
 
 use crate::place::*;
 

@@ -2,7 +2,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::postmaster::start::Ready;
 
 use crate::place::{LONG, Place, files};
 

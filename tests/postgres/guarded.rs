@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use rustix::fs::{CWD, mkfifoat};
 use serde_json::json;
-use surus::host::clock;
 use surus::host::consensus::Tell;
-use surus::host::deadline::lock;
 use surus::host::guard::Guard;
+use surus::host::guard::deadline::lock;
+use surus::host::node::config_files;
 use surus::host::node::watchdog::open_watchdog;
-use surus::host::node::{config_files, promotion_restart};
+use surus::host::operations::promote::restart;
 use surus::host::operations::{execute, guard};
+use surus::host::os::clock;
 use surus::pure::cluster::command::Command;
 use surus::pure::consensus::io::Input;
 use surus::pure::operation::{Operation, Source, StopMode};
@@ -47,9 +48,9 @@ async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() 
     let mut site = created(place.dir.path(), "").await;
     must(&mut site, stop(StopMode::Fast)).await;
     must(&mut site, standby()).await;
-    promotion_restart::restart_without_archive(&site.0).await.expect("the guard is armed");
+    restart::restart_without_archive(&site.0).await.expect("the guard is armed");
     site.execute(Operation::DisarmGuard).await.expect("a standby does not write");
-    let refused = promotion_restart::restart_without_archive(&site.0).await.expect_err("not armed");
+    let refused = restart::restart_without_archive(&site.0).await.expect_err("not armed");
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 

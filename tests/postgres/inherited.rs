@@ -2,9 +2,9 @@
 //! applications that take every connection, a log without an end.
 use std::io::Write;
 
-use surus::host::postgres::conf_files::{ConfFiles, Signal};
-use surus::host::postgres::session::Session;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::client::session::Session;
+use surus::host::postgres::conf::files::{ConfFiles, Signal};
+use surus::host::postgres::postmaster::start::Ready;
 use surus::pure::operation::StopMode;
 
 use super::place::*;

@@ -5,12 +5,13 @@ use std::time::Duration;
 use actix::Actor;
 use rustix::process::Signal;
 use serde_json::json;
+use surus::host::node::api::requests::keep_answering;
 use surus::host::node::flow_actor::FlowActor;
-use surus::host::node::requests::keep_answering;
-use surus::host::node::{NodeContext, cycle, monitor};
+use surus::host::node::health::monitor;
+use surus::host::node::{NodeContext, ha_loop};
 use surus::host::operations::guard;
 use surus::host::postgres::Server;
-use surus::host::request::Request;
+use surus::host::rest::handle::Request;
 use surus::pure::cluster::command::{Command, Outcome};
 use surus::pure::flow::node::State;
 use surus::pure::operation::Report;
@@ -32,7 +33,7 @@ fn begin(site: &Real) -> (mpsc::Sender<Request>, End) {
     let node = FlowActor::node(context.clone(), on_end).start();
     actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     actix::spawn(guard::watch_guard(context.clone()));
-    actix::spawn(cycle::run_cycles(context.clone(), node));
+    actix::spawn(ha_loop::run_cycles(context.clone(), node));
     let (requests, received) = mpsc::channel(1);
     actix::spawn(keep_answering(context, received));
     (requests, end)

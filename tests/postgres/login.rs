@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use surus::host::postgres::connect::Socket;
-use surus::host::postgres::home_files::with_home_files;
-use surus::host::postgres::query::Monitor;
-use surus::host::postgres::refusal::Refusal;
-use surus::host::postgres::session::Session;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::client::connect::Socket;
+use surus::host::postgres::client::error::Refusal;
+use surus::host::postgres::client::libpq_defaults::with_home_files;
+use surus::host::postgres::client::session::Session;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::replication::status::Monitor;
 use surus::host::postgres::{Connection, Server};
 use surus::pure::problem::Problem;
 
@@ -152,7 +152,7 @@ async fn wait_until_encrypted(server: &Server) {
 async fn the_socket_shows_the_servers_own_account() {
     let Some(mut place) = Place::new() else { return };
     let mut server = place.server("one");
-    let account = surus::host::postgres::account::Account::by_name("postgres").expect("it exists");
+    let account = surus::host::os::account::Account::by_name("postgres").expect("it exists");
     server.connection.user = "postgres".into();
     let options = ["--auth-local=peer".to_owned(), no_sync()];
     server.initdb(&options, "postgres", None).await.expect("initdb");

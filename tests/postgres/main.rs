@@ -42,8 +42,8 @@ mod sync;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal as Unix};
-use surus::host::postgres::client_probe::until_answered;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::client::probe::until_answered;
+use surus::host::postgres::postmaster::start::Ready;
 
 use place::*;
 

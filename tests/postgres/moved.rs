@@ -5,10 +5,10 @@ use std::process::Command;
 
 use rustix::process::{Resource, Rlimit, Signal as Unix, getrlimit, setrlimit};
 use surus::host::postgres::Server;
-use surus::host::postgres::conf_files::Signal;
-use surus::host::postgres::held::{Held, Hold};
-use surus::host::postgres::start::Ready;
-use surus::host::postgres::stop::StoppedBy;
+use surus::host::postgres::conf::files::Signal;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::postmaster::stop::StoppedBy;
+use surus::host::postgres::process::pidfd::{Held, Hold};
 use surus::pure::operation::StopMode;
 
 use super::data::Mount;

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::host::node::{host_facts, monitor, slots};
+use surus::host::node::diagnostics::host;
+use surus::host::node::health::monitor;
+use surus::host::node::slots::physical;
 use surus::host::operations::guard;
 use surus::host::postgres::Server;
-use surus::host::postgres::callback::{Action, Call};
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::process::callback::{Action, Call};
 use surus::pure::cluster::sql_facts::SqlFailure;
 use surus::pure::config::Dynamic;
 use surus::pure::operation::{Operation, StopMode, WipePermission};
@@ -320,7 +322,7 @@ async fn a_leader_makes_the_permanent_slots() {
     let config = json!({"slots": {"kept": {"type": "physical"}}});
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
     monitor::poll(&site.0, 0).await;
-    slots::keep_slots(&site.0).await;
+    physical::keep_slots(&site.0).await;
     let server = site.0.server().expect("it has one");
     let names = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots";
     assert_eq!(sql(&server, names).await.as_deref(), Some("kept"));
@@ -328,7 +330,7 @@ async fn a_leader_makes_the_permanent_slots() {
     assert_eq!(known, Some(1), "it is polled again");
     let config = json!({"member_slots_ttl": 0});
     site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
-    slots::keep_slots(&site.0).await;
+    physical::keep_slots(&site.0).await;
     let known = site.0.seen.borrow().server.sql.as_ref().map(|sql| sql.slots.len());
     assert_eq!(known, Some(0), "also where one was only dropped");
     must(&mut site, stop(StopMode::Immediate)).await;
@@ -365,13 +367,13 @@ async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
         sql(&server, "SELECT pg_catalog.txid_current()").await;
         sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
         let seen = async {
-            while host_facts::look(&site.0).await.refused_wal.is_some() != refuses {
+            while host::look(&site.0).await.refused_wal.is_some() != refuses {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
         tokio::time::timeout(LONG, seen).await.expect("its statistics tell");
     }
-    let seen = host_facts::look(&site.0).await;
+    let seen = host::look(&site.0).await;
     assert!(seen.postmaster.is_some_and(|postmaster| postmaster.pid > 0));
     must(&mut site, stop(StopMode::Immediate)).await;
 }

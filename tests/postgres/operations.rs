@@ -3,13 +3,15 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use surus::host::build::build;
 use surus::host::config::load_file;
+use surus::host::daemon::startup::build;
 use surus::host::guard::Guard;
-use surus::host::node::{NodeContext, logical_slots, monitor};
+use surus::host::node::NodeContext;
+use surus::host::node::health::monitor;
+use surus::host::node::slots::logical;
 use surus::host::operations::{execute, inspect};
-use surus::host::postgres::account::Account;
-use surus::host::postgres::removal::make_data_dir;
+use surus::host::os::account::Account;
+use surus::host::postgres::datadir::remove::make_data_dir;
 use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
 
@@ -143,10 +145,10 @@ async fn a_note_on_logical_slots_that_failed_is_written_again() {
     let site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("it has a server");
     let note = server.state_dir.join("logical_slots");
-    logical_slots::known(&site.0).expect("nothing yet");
+    logical::known(&site.0).expect("nothing yet");
     std::fs::create_dir(&note).expect("it is in the way");
-    logical_slots::follow_on(&site.0, &server).await;
+    logical::follow_on(&site.0, &server).await;
     std::fs::remove_dir(&note).expect("it is empty");
-    logical_slots::follow_on(&site.0, &server).await;
+    logical::follow_on(&site.0, &server).await;
     assert!(note.is_file());
 }

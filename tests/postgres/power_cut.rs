@@ -1,8 +1,8 @@
 //! What an operator's program has restored, and WAL that the archive did not take, after a power cut.
 use std::fs;
 
-use surus::host::postgres::bootstrap_marker::Phase;
-use surus::host::postgres::unarchived::Originals;
+use surus::host::postgres::datadir::bootstrap_marker::Phase;
+use surus::host::postgres::wal::archive_pending::Originals;
 use surus::pure::config::CustomMethod;
 
 use crate::disk::{disk_with_power, large_disk_with_power};

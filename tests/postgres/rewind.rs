@@ -4,8 +4,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::Duration;
 
 use surus::host::postgres::Server;
-use surus::host::postgres::replica::Remote;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::provision::basebackup::Remote;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::loss::parted;
 use surus::pure::cluster::sql_facts::SqlFacts;

@@ -2,11 +2,11 @@
 use std::fs;
 use std::path::Path;
 
-use surus::host::node::room;
+use surus::host::node::provision::free_space;
 use surus::host::postgres::Server;
-use surus::host::postgres::old_wal::wal_of;
-use surus::host::postgres::room::size_of;
-use surus::host::postgres::unarchived::Originals;
+use surus::host::postgres::datadir::free_space::size_of;
+use surus::host::postgres::wal::archive_pending::Originals;
+use surus::host::postgres::wal::prune::wal_of;
 use surus::pure::flow::node::State;
 use surus::pure::operation::Operation;
 
@@ -92,15 +92,15 @@ async fn a_node_looks_for_room_before_it_repairs_its_data() {
     let Some(_mount) = Mount::tmpfs_of(&disk, "100m") else { return };
     let server = Server { data_dir: disk.join("data"), run_as: None, ..server };
     fill(&server.data_dir, 50);
-    let copy = async || room::for_copy(&site.0, &server, None).await.is_ok();
+    let copy = async || free_space::for_copy(&site.0, &server, None).await.is_ok();
     assert!(copy().await);
     for kept in ["rewind", "bootstrap restored 0123abcd backup"] {
         server.mark_unfinished(kept).expect("marked");
         assert!(!copy().await, "{kept}");
         server.mark_finished().expect("unmarked");
     }
-    assert!(room::beside(&site.0, &server).await.is_err());
-    let rewind = async || room::for_rewind(&site.0, &server).await.is_ok();
+    assert!(free_space::beside(&site.0, &server).await.is_err());
+    let rewind = async || free_space::for_rewind(&site.0, &server).await.is_ok();
     assert!(rewind().await, "none is due");
     site.0.seen.borrow_mut().node_state = Some(State::Rejoining);
     assert!(!rewind().await);

@@ -1,5 +1,5 @@
 //! Surus's judgement of pg_hba.conf is a real server's.
-use surus::host::postgres::session::Session;
+use surus::host::postgres::client::session::Session;
 use surus::pure::postgres::hba::unreadable;
 use surus::pure::postgres::hba_login::{Login, Way, refusal};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::node::monitor;
+use surus::host::node::health::monitor;
 use surus::host::postgres::Server;
-use surus::host::postgres::inspect::STARTED;
-use surus::host::postgres::roles::{Role, RoleKind};
+use surus::host::postgres::datadir::inspect::STARTED;
+use surus::host::postgres::replication::roles::{Role, RoleKind};
 use surus::pure::cluster::command::Command;
 use surus::pure::config::Secret;
 use surus::pure::operation::{Operation, Report, Source, StartAs, StopMode};

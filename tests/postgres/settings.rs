@@ -2,7 +2,8 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use surus::host::node::{config_files, host_facts};
+use surus::host::node::config_files;
+use surus::host::node::diagnostics::host;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::recovery::setting_in;
 
@@ -100,7 +101,7 @@ async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
     let kept = ["work_mem", "restore_command"].map(|name| setting_in(&conf, name));
     assert_eq!(kept, [Some("1MB".into()), Some("fetch".into())]);
     assert!(files.pg_ident.expect("a text").ends_with("\na b c\n"));
-    assert_eq!(host_facts::look(&site.0).await.refused_settings, INVALID_KEYS);
+    assert_eq!(host::look(&site.0).await.refused_settings, INVALID_KEYS);
     let unrelated = parameters(json!({"deadlock_timeout": "2s"}));
     assert_eq!(config_files::check_settings(&site.0, &unrelated).await, Ok(()));
 }

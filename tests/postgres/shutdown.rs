@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use surus::host::postgres::start::Ready;
-use surus::host::postgres::stop::StoppedBy;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::postmaster::stop::StoppedBy;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::operation::StopMode;
 

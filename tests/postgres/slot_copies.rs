@@ -1,7 +1,7 @@
 //! Copies of logical slots, which Surus makes up to PostgreSQL 16.
 use surus::host::postgres::Server;
-use surus::host::postgres::conf_files::ConfFiles;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::conf::files::ConfFiles;
+use surus::host::postgres::postmaster::start::Ready;
 use surus::pure::config::Decoding;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::version::Feature;

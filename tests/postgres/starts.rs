@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use surus::host::node::config_files;
 use surus::host::operations::execute;
-use surus::host::postgres::conf_files::Signal;
-use surus::host::postgres::start::Ready;
+use surus::host::postgres::conf::files::Signal;
+use surus::host::postgres::postmaster::start::Ready;
 use surus::pure::flow::node::State;
 use surus::pure::operation::{Operation, Report, Source, StartAs, StartFault, StopMode};
 

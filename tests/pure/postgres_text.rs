@@ -6,8 +6,8 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 use surus::ctl::validate;
+use surus::host::config::bin_dir::program_version;
 use surus::host::config::{check_host, check_ports, find_bin_dir, load_file};
-use surus::host::programs::program_version;
 use surus::pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};
 use surus::pure::postgres::conninfo::user_conninfo;
 use surus::pure::postgres::recovery::{Upstream, standby_parameters};

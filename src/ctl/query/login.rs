@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::ctl::args::Query;
 use crate::ctl::{Outcome, prompt};
 use surus_host::postgres::Connection;
-use surus_host::postgres::home_files::with_home_files;
+use surus_host::postgres::client::libpq_defaults::with_home_files;
 use surus_pure::config::Secret;
 
 /// User, password, database and encryption by libpq's rules: options, then PGUSER and the like, then ~/.pgpass. What is

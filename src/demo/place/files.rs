@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::{MARKER, Marker, PASSWORDS, lock};
 use crate::demo::plan::{NODES_MAX, Plan};
-use surus_host::postgres::account::Account;
+use surus_host::os::account::Account;
 
 /// Removes the files that a demo creates, never the directory's other content.
 pub fn remove_cluster(dir: &Path) -> Result<()> {

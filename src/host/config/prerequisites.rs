@@ -1,6 +1,6 @@
 //! Checks host prerequisites that do not prevent a start but are needed during a failover.
-use crate::programs::{is_executable, select_bin_dir};
-use crate::watchdog;
+use crate::config::bin_dir::{is_executable, select_bin_dir};
+use crate::guard::watchdog_device;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::prerequisites::{RECOVERY_PROGRAMS, missing_programs, nowayout};
@@ -10,7 +10,8 @@ pub fn check_prerequisites(config: &Config) -> Vec<Finding> {
     let Some(postgresql) = &config.postgresql else { return Vec::new() };
     let mut findings = Vec::from_iter(check_programs(postgresql));
     if config.watchdog.device.exists() {
-        findings.extend(nowayout(&config.watchdog, watchdog::has_nowayout(&config.watchdog)));
+        findings
+            .extend(nowayout(&config.watchdog, watchdog_device::has_nowayout(&config.watchdog)));
     }
     findings
 }

@@ -2,12 +2,12 @@
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 
-use crate::member::server_of;
+use crate::config::local_member::server_of;
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use crate::os::rng::random_id;
 use crate::postgres::Server;
-use crate::postgres::account::Account;
-use crate::postgres::check_settings::{Scope, Subject, Verdict};
-use crate::postgres::files::Files;
-use crate::rng::random_id;
+use crate::postgres::conf::validate::{Scope, Subject, Verdict};
 use surus_pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
 use surus_pure::postgres::entries::{Entry, Kind, ROLES, as_configured, of_rules, of_settings};
 use surus_pure::postgres::recovery::target_parameters;

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use super::peer_tests::{core_of, node, node_on};
 use super::*;
+use crate::consensus::key_rotation::Rekey;
 use crate::peer::{OwnKeys, PeerEvent};
-use crate::rekey::Rekey;
-use crate::store::{LogStore, PrivateKey};
+use crate::storage::raft_log::{LogStore, PrivateKey};
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::consensus::saved::Voucher;

@@ -7,10 +7,10 @@ use actix::prelude::*;
 use tokio::sync::oneshot;
 
 use super::{Consensus, KEYS_WRITTEN};
-use crate::clock;
-use crate::fence::fence;
+use crate::fatal::fence;
+use crate::os::clock;
+use crate::os::ticker::Ticker;
 use crate::peer::{Access, PeerEvent, Pki};
-use crate::ticker::Ticker;
 use surus_pure::cluster::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
 use surus_pure::problem::Problem;

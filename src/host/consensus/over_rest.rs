@@ -11,8 +11,8 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::Consensus;
+use crate::os::rng::random_id;
 use crate::rest_client::{Client, base, parse};
-use crate::rng::random_id;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Config;
 use surus_pure::consensus::io::{Input, Output};

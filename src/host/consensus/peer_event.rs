@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::Consensus;
-use crate::frame::{Frame, check_peer_message, check_raft_message};
-use crate::panics::catch;
+use crate::daemon::panics::catch;
+use crate::peer::frame::{Frame, check_peer_message, check_raft_message};
 use crate::peer::{Hello, PeerEvent};
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::consensus::io::Input;

@@ -5,13 +5,13 @@ use std::process::{Command, Stdio};
 use raft::eraftpb::{HardState, Snapshot};
 
 use super::*;
-use crate::fence::HALTED;
-use crate::frame::check_raft_message;
-use crate::node::made_up::MadeUp;
+use crate::daemon::panics::tests::with_hook;
+use crate::fatal::HALTED;
+use crate::node::testing::MadeUp;
 use crate::node::watchdog::open_watchdog;
-use crate::panics::tests::with_hook;
+use crate::peer::frame::check_raft_message;
 use crate::peer::{Access, PeerEvent, Pki};
-use crate::store::LogStore;
+use crate::storage::raft_log::LogStore;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
@@ -311,7 +311,7 @@ fn a_node_whose_log_cannot_be_written_ends() {
 fn panic_in_message_parser_drops_only_that_message() {
     let (status, log) = with_hook(|| {
         actix::System::new().block_on(async {
-            let frame = crate::frame::Frame::Peer(b"panic-in-message".to_vec());
+            let frame = crate::peer::frame::Frame::Peer(b"panic-in-message".to_vec());
             node().await.frame((2, None), false, frame);
         });
     });

@@ -6,8 +6,8 @@ use std::thread::{self, ThreadId};
 use raft::eraftpb::{Entry, HardState};
 
 use super::*;
-use crate::consensus_thread::{self, Parts};
-use crate::store::SledLog;
+use crate::consensus::start::{self, Parts};
+use crate::storage::raft_log::SledLog;
 use surus_pure::cluster::state::Member;
 use surus_pure::config::load;
 use surus_pure::consensus::message::Genesis;
@@ -71,7 +71,7 @@ impl Handler<RunsBeside> for Consensus {
 #[actix::test]
 async fn the_consensus_has_a_thread_of_its_own() {
     let place = tempfile::tempdir().expect("a directory");
-    let consensus = consensus_thread::start(parts(place.path(), "")).await.expect("it starts");
+    let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
     assert!(consensus.send(RunsBeside(thread::current().id())).await.expect("it runs"));
 }
 
@@ -81,7 +81,7 @@ async fn each_life_has_tickets_of_its_own() {
     let mut last = Vec::new();
     for _ in 0..2 {
         let place = tempfile::tempdir().expect("a directory");
-        let consensus = consensus_thread::start(parts(place.path(), "")).await.expect("it starts");
+        let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
         last.push(consensus.send(LastTicket).await.expect("it runs"));
     }
     assert_ne!(last[0], last[1]);
@@ -91,7 +91,7 @@ async fn each_life_has_tickets_of_its_own() {
 #[actix::test]
 async fn a_node_that_starts_again_knows_the_members() {
     let place = tempfile::tempdir().expect("a directory");
-    let consensus = consensus_thread::start(parts(place.path(), "")).await.expect("it starts");
+    let consensus = start::start(parts(place.path(), "")).await.expect("it starts");
     assert!(consensus.send(Knows(2)).await.expect("it runs"));
 }
 
@@ -121,7 +121,7 @@ async fn a_node_that_starts_again_applies_its_log_at_once() {
     let hard_state = HardState { term: 1, commit: 2, ..HardState::default() };
     parts.loaded.entries = vec![(2, 1, bytes_of(&entry))];
     parts.loaded.hard_state = Some(bytes_of(&hard_state));
-    let consensus = consensus_thread::start(parts).await.expect("it starts");
+    let consensus = start::start(parts).await.expect("it starts");
     assert_eq!(consensus.send(Applied).await.expect("it runs"), 2);
 }
 
@@ -130,7 +130,7 @@ async fn a_node_that_starts_again_applies_its_log_at_once() {
 async fn a_node_that_has_joined_starts_without_its_token() {
     let place = tempfile::tempdir().expect("a directory");
     let parts = parts(place.path(), ", token_file: /absent");
-    assert!(consensus_thread::start(parts).await.is_ok());
+    assert!(start::start(parts).await.is_ok());
 }
 
 /// Else it shows none, and asks for none, until its file is reloaded.
@@ -146,7 +146,7 @@ async fn a_node_has_its_certificate_from_its_start_on() {
     let tls = format!(", tls: {{certfile: '{}', keyfile: '{}'}}", cert.display(), key.display());
     let (view, views) = watch::channel(Arc::<View>::default());
     let parts = Parts { view, ..parts(&place.path().join("log"), &tls) };
-    let consensus = consensus_thread::start(parts).await.expect("it starts");
+    let consensus = start::start(parts).await.expect("it starts");
     consensus.send(Tick).await.expect("it runs");
     assert!(views.borrow().raft.certificate_ends_at.is_some());
 }

@@ -6,7 +6,7 @@ use std::task::{self, Wake, Waker};
 
 use super::peer_tests::node;
 use super::*;
-use crate::ticker::Ticker;
+use crate::os::ticker::Ticker;
 
 /// A consensus that needs no second tick within the hour, and how many it has got.
 struct Rests(Rc<Cell<u32>>);

@@ -6,9 +6,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{Entry, HardState, Message, MessageType, Snapshot};
 
 use super::OWN;
-use crate::frame::check_raft_message;
-use crate::restored::{founding_record_of, restored};
-use crate::store::Loaded;
+use crate::peer::frame::check_raft_message;
+use crate::storage::load::{founding_record_of, restored};
+use crate::storage::raft_log::Loaded;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::Member;
 use surus_pure::consensus::Consensus;

@@ -20,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use libc::c_int;
 use rustix::io::fcntl_dupfd_cloexec;
 
-use super::memory::Page;
+use super::shared_page::Page;
 
 /// The command of fcntl(2) that chooses the signal; the crate libc has no name for it.
 const F_SETSIG: c_int = 10;

@@ -16,12 +16,12 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::exit_signal::ExitSignal;
-use super::memory::{LINK_PREFIX, Memory, Page};
+use super::shared_page::{LINK_PREFIX, Memory, Page};
 use super::{GUARD_FD, Guard, PIPE_FD, invalid};
-use crate::environment::is_withheld;
-use crate::postgres::processes::{identity, start_ticks};
-use crate::private;
-use crate::rng::random_id;
+use crate::os::environment::is_withheld;
+use crate::os::private_file;
+use crate::os::procfs::{identity, start_ticks};
+use crate::os::rng::random_id;
 
 /// Limit from the start of a guard to its first poll.
 const START_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ const DELETED: &str = " (deleted)";
 /// # Errors
 /// It cannot be determined: a guard may be alive.
 pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
-    let Some(noted) = private::read(pid_file)?.as_deref().and_then(Noted::parse) else {
+    let Some(noted) = private_file::read(pid_file)?.as_deref().and_then(Noted::parse) else {
         return Ok(None);
     };
     let Some(pid) = Pid::from_raw(noted.pid) else { return Ok(None) };
@@ -183,7 +183,7 @@ pub(super) fn note(guard: &Guard) -> io::Result<()> {
     let identity = identity.ok_or_else(|| io::Error::other("the guard has ended"))?;
     let nonce = guard.page.nonce.load(SeqCst);
     let noted = Noted { pid, identity, nonce, exe: exe_of(pid)? };
-    private::write(&guard.pid_file, &noted.text())
+    private_file::write(&guard.pid_file, &noted.text())
 }
 
 fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Result<Child> {
@@ -235,7 +235,7 @@ impl Guard {
         let page = Memory::create(b"/nowhere").expect("a page").0;
         page.epoch.store(epoch, SeqCst);
         page.set_grant(surus_pure::guard::Grant::new(epoch, deadline));
-        page.heartbeat.store(crate::clock::now(), SeqCst);
+        page.heartbeat.store(crate::os::clock::now(), SeqCst);
         let held = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
         Guard {
             page: Arc::new(page),
@@ -259,7 +259,7 @@ impl Guard {
         std::thread::spawn(move || {
             for _ in 0..6_000 {
                 std::thread::sleep(Duration::from_millis(10));
-                page.heartbeat.store(crate::clock::now(), SeqCst);
+                page.heartbeat.store(crate::os::clock::now(), SeqCst);
                 if begun.elapsed() >= pause {
                     page.hear(page.bell());
                 }

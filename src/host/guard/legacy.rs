@@ -16,8 +16,8 @@ use rustix::process::{Pid, PidfdFlags, Signal, geteuid, pidfd_open, pidfd_send_s
 
 use super::GUARD_FD;
 use super::launch::is_gone;
-use super::memory::{LINK_PREFIX, SIZE};
-use super::watched::Watched;
+use super::pidfd::Watched;
+use super::shared_page::{LINK_PREFIX, SIZE};
 use surus_pure::guard::Grant;
 
 /// Path of the PID file below `raft.data_dir`.

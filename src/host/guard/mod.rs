@@ -3,15 +3,17 @@
 //! No promotion without an armed guard. A guard that is not alive is replaced ([`Guard::ensure`]
 //! again) before the next cycle, or the lease is released. The guard outlives the daemon: one that
 //! restarts in time finds PostgreSQL untouched and goes on moving the deadline.
+pub mod deadline;
 mod exit_signal;
 mod launch;
 mod legacy;
-mod memory;
+pub mod orphans;
+mod pidfd;
 pub mod process;
 mod resume_timer;
 mod scan;
-pub mod stray;
-mod watched;
+mod shared_page;
+pub mod watchdog_device;
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -30,10 +32,10 @@ use rustix::process::{Signal, pidfd_send_signal};
 use self::exit_signal::ExitSignal;
 use self::launch::{find, resolve, start};
 use self::legacy::LegacyGuard;
-use self::memory::Memory;
-use self::watched::Watched;
-use super::clock;
-use super::postgres::processes::start_ticks;
+use self::pidfd::Watched;
+use self::shared_page::Memory;
+use super::os::clock;
+use super::os::procfs::start_ticks;
 use surus_pure::cluster::Millis;
 use surus_pure::doctor::GuardFacts;
 use surus_pure::guard::Grant;

@@ -14,12 +14,12 @@ use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Pid, Signal, getpid, setpriority_process, setsid};
 
 use super::exit_signal::ExitSignal;
-use super::memory::{Memory, PATH_BYTES_MAX};
+use super::pidfd::Watched;
 use super::resume_timer::ResumeTimer;
 use super::scan::Scan;
-use super::watched::Watched;
+use super::shared_page::{Memory, PATH_BYTES_MAX};
 use super::{GUARD_FD, PIPE_FD};
-use crate::clock;
+use crate::os::clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
 

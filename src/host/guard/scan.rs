@@ -18,8 +18,8 @@ use rustix::fs::{
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 
-use super::memory::PATH_BYTES_MAX;
-use crate::postgres::inhabitants::DirId;
+use super::shared_page::PATH_BYTES_MAX;
+use crate::postgres::process::backends::DirId;
 use surus_pure::config::is_server_name;
 
 /// The kernel appends this to the path of a directory that was removed.
@@ -259,9 +259,9 @@ mod tests {
     use std::fs;
     use std::os::unix::ffi::OsStrExt;
 
+    use crate::os::procfs::start_ticks;
     use crate::postgres::Server;
-    use crate::postgres::made_up::Process;
-    use crate::postgres::processes::start_ticks;
+    use crate::postgres::testing::Process;
 
     /// Another cluster's server goes on.
     #[test]

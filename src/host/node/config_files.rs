@@ -1,17 +1,18 @@
 //! PostgreSQL's configuration files for one role.
 mod apply;
-mod left_archive;
-mod needs;
+mod former_archive;
+mod prerequisites;
 mod proposed;
 mod recovery;
 mod refused;
 
-use crate::node::{NodeContext, logical_slots};
+use crate::node::NodeContext;
+use crate::node::slots::logical;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::check_settings::{Scope, Subject};
-use crate::postgres::conf_files::{ConfFiles, Signal};
-use crate::postgres::processes::blocking;
-use left_archive::RESTORE_COMMAND;
+use crate::postgres::conf::files::{ConfFiles, Signal};
+use crate::postgres::conf::validate::{Scope, Subject};
+use former_archive::RESTORE_COMMAND;
 use refused::{hba_text, ident_text, omit_refused, raise_to_data};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{
@@ -30,7 +31,7 @@ use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 pub use apply::{apply_as_primary, apply_configuration};
-pub use left_archive::{left_archive_is_over, needs_left_archive};
+pub use former_archive::{left_archive_is_over, needs_left_archive};
 pub use proposed::check_settings;
 pub use recovery::{recovery_files, restored};
 pub(super) use refused::omission;
@@ -99,8 +100,8 @@ async fn files_in_role(
         control: &control.settings,
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
-        decodes: !logical_slots::wanted(&context.dynamic()).is_empty()
-            || standby.is_some() && logical_slots::synchronization::needs_worker(context)
+        decodes: !logical::wanted(&context.dynamic()).is_empty()
+            || standby.is_some() && logical::synchronization::needs_worker(context)
             || has_logical_slots(server).await?,
         known: None,
     });
@@ -150,7 +151,7 @@ fn adjust_restore_command(
     recovery: &mut Parameters,
 ) -> Result<(), Problem> {
     let left = match standby {
-        Some(_) => left_archive::left_archive(context, server, control)?,
+        Some(_) => former_archive::left_archive(context, server, control)?,
         None => None,
     };
     context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();

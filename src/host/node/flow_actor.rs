@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use actix::prelude::*;
 
-use crate::clock;
-use crate::node::monitor::PostgresDied;
+use crate::node::health::monitor::PostgresDied;
 use crate::node::{NodeContext, transitions};
 use crate::operations;
-use crate::rng::random_id;
+use crate::os::clock;
+use crate::os::rng::random_id;
 use ledger::{Ledger, last_record, refused};
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};

@@ -3,9 +3,9 @@ use std::time::Instant;
 
 use jiff::Timestamp;
 
-use crate::clock;
-use crate::node::callbacks;
-use crate::node::context::NodeContext;
+use crate::node::hooks::callbacks;
+use crate::node::state::context::NodeContext;
+use crate::os::clock;
 use surus_pure::chart::Name;
 use surus_pure::cluster::schedule::is_stale;
 use surus_pure::config::CreateMethod;
@@ -151,7 +151,7 @@ fn tell_dropped(context: &NodeContext) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
+    use crate::node::testing::MadeUp;
     use surus_pure::cluster::sql_facts::SqlFacts;
     use surus_pure::cluster::state::{FailoverRequest, Pause};
     use surus_pure::postgres::state::Role;

@@ -1,8 +1,8 @@
 //! The kernel's watchdog beside an armed guard: opened, opened again, and replaced by another one.
 use crate::consensus::WatchdogOpened;
-use crate::deadline::lock;
+use crate::guard::deadline::lock;
+use crate::guard::watchdog_device::{Watchdog, stop_left_over};
 use crate::node::NodeContext;
-use crate::watchdog::{Watchdog, stop_left_over};
 use surus_pure::problem::Problem;
 use surus_pure::watchdog::{Mode, Step, step};
 
@@ -75,7 +75,7 @@ pub fn change_watchdog(context: &NodeContext) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::guard::GuardHandle;
-    use crate::node::made_up::MadeUp;
+    use crate::node::testing::MadeUp;
     use surus_pure::cluster::NEVER;
     use surus_pure::cluster::state::Pause;
 

@@ -1,17 +1,19 @@
 //! Creation of a cluster: initdb or the restore of a custom method, its recovery, its first roles.
+pub mod retry;
+
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files, restored};
 use crate::operations::{data_directory, guard};
-use crate::postgres::bootstrap_marker::{BootstrapMarker, Phase};
-use crate::postgres::conf_files::Signal;
-use crate::postgres::create::script_dsn;
-use crate::postgres::program::Output;
-use crate::postgres::removal::make_data_dir;
-use crate::postgres::roles::{Role as NewRole, RoleKind};
-use crate::postgres::start::Ready;
+use crate::postgres::conf::files::Signal;
+use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
+use crate::postgres::datadir::remove::make_data_dir;
+use crate::postgres::postmaster::start::Ready;
+use crate::postgres::process::command::Output;
+use crate::postgres::provision::initdb::script_dsn;
+use crate::postgres::replication::roles::{Role as NewRole, RoleKind};
 use crate::postgres::{Connection, Server};
 use surus_pure::config::{Bootstrap, CustomMethod, PgUser, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;

@@ -2,11 +2,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::clock;
-use crate::node::{NodeContext, room, unarchived};
+use crate::node::NodeContext;
+use crate::node::archive::pending_wal;
+use crate::node::provision::free_space;
+use crate::os::clock;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::inspect::{CLEARING, STARTED};
-use crate::postgres::processes::blocking;
+use crate::postgres::datadir::inspect::{CLEARING, STARTED};
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::node::clearing::{Clearing, LEADER_MS_MAX, is_permitted_by};
 use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
@@ -72,7 +74,7 @@ pub async fn clear(
     server.ensure_exclusive().await?;
     let may_go = || must_be_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_go).await?;
-    unarchived::hand_over_all(context, &server, may_go).await?;
+    pending_wal::hand_over_all(context, &server, may_go).await?;
     // That may have taken minutes, and the leader may have died meanwhile.
     may_go()?;
     tracing::warn!(because = ?permission, "empties the data directory");
@@ -165,10 +167,10 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         return Ok(Report::Done);
     }
     if suffix == "diverged" {
-        room::beside(context, &server).await?;
+        free_space::beside(context, &server).await?;
     }
     server.ensure_exclusive().await?;
-    let handed = unarchived::hand_over(context, &server, unarchived::HAND_OVER_MAX).await;
+    let handed = pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await;
     let aside = server.move_aside(suffix).await?;
     if let Err(problem) = handed {
         let place = aside.join("pg_wal");
@@ -184,7 +186,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    use crate::node::made_up::MadeUp;
+    use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::sql_facts::SqlFacts;
 

@@ -3,16 +3,16 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::clock;
-use crate::deadline::lock;
-use crate::guard::{Guard, stray};
+use crate::guard::deadline::lock;
+use crate::guard::watchdog_device::{Watchdog, stop_left_over};
+use crate::guard::{Guard, orphans};
 use crate::node::NodeContext;
 use crate::node::watchdog::open_watchdog;
+use crate::os::clock;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::held::Hold;
-use crate::postgres::processes::blocking;
-use crate::postgres::removal::make_data_dir;
-use crate::watchdog::{Watchdog, stop_left_over};
+use crate::postgres::datadir::remove::make_data_dir;
+use crate::postgres::process::pidfd::Hold;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::guard::{awaits_lease, covers};
@@ -65,7 +65,7 @@ async fn end_strays(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let known = context.guarding.process.borrow().as_ref().and_then(|g| g.view().pid);
     let program = context.guarding.program.get().cloned();
-    let ending = move || stray::end_strays(&server.data_dir, known, program.as_deref());
+    let ending = move || orphans::end_strays(&server.data_dir, known, program.as_deref());
     match blocking(ending).await {
         Ok(0) | Err(_) => {}
         Ok(ended) => tracing::warn!(ended, "ended guards that an earlier life had left behind"),

@@ -4,11 +4,11 @@
 //! it proves nothing, neither that PostgreSQL runs nor that it does not.
 use std::rc::Rc;
 
+use crate::config::bin_dir::find_bin_dir_of;
 use crate::node::NodeContext;
 use crate::operations::guard;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::processes::blocking;
-use crate::programs::find_bin_dir_of;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
@@ -120,11 +120,11 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::deadline::lock;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::made_up::{Process, install};
-    use crate::postgres::processes;
-    use crate::programs::PROGRAMS;
+    use crate::config::bin_dir::PROGRAMS;
+    use crate::guard::deadline::lock;
+    use crate::node::testing::MadeUp;
+    use crate::os::procfs;
+    use crate::postgres::testing::{Process, install};
     use surus_pure::cluster::sql_facts::SqlFacts;
 
     #[actix::test]
@@ -189,7 +189,7 @@ mod tests {
         node.install("pg_controldata", "exit 1");
         let state_dir = node.context.server().expect("it has one").state_dir;
         let mut left = Command::new("sleep");
-        left.arg("600").env(processes::MARK, state_dir).env(processes::LIFE, "1-1");
+        left.arg("600").env(procfs::MARK, state_dir).env(procfs::LIFE, "1-1");
         let mut left = left.process_group(0).spawn().expect("it runs");
         look_around(&node.context).await.expect("it can be seen");
         let ended = left.try_wait().expect("it is ours");

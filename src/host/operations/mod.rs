@@ -25,7 +25,7 @@ use recovery_target::{await_recovery, check_target};
 use start_stop::start;
 
 use crate::node::NodeContext;
-use crate::node::bootstrap_retry::{Needs, retried};
+use crate::operations::bootstrap::retry::{Needs, retried};
 use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
@@ -98,7 +98,7 @@ fn creates(node: &NodeContext, start_as: &StartAs) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
+    use crate::node::testing::MadeUp;
     use surus_pure::flow::node::State;
 
     #[actix::test]

@@ -6,10 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::rewind::{ensure_loss_reported, namesake};
-use crate::node::{NodeContext, config_files, room, source, unarchived};
+use crate::node::archive::pending_wal;
+use crate::node::provision::free_space;
+use crate::node::standby::source;
+use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
-use crate::postgres::program::Program;
-use crate::postgres::replica::Remote;
+use crate::postgres::process::command::Program;
+use crate::postgres::provision::basebackup::Remote;
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::conninfo::user_conninfo;
@@ -127,8 +130,8 @@ async fn prepare(
     }
     ensure_loss_reported(context, server, (source, &lineage)).await?;
     server.ensure_exclusive().await?;
-    unarchived::hand_over(context, server, unarchived::HAND_OVER_MAX).await?;
-    room::for_wal(context, server, (source, &lineage)).await?;
+    pending_wal::hand_over(context, server, pending_wal::HAND_OVER_MAX).await?;
+    free_space::for_wal(context, server, (source, &lineage)).await?;
     config_files::write_standby_files(context, server, source).await?;
     // Before the checkpoint: a leader that is full would be burdened with one at each attempt.
     if let Some(problem) = source::transient_refusal(&own, source).await {
@@ -136,7 +139,7 @@ async fn prepare(
     }
     checkpoint_there(server, &own, (source, lineage.timeline)).await;
     // After the checkpoint, which renames the source's old WAL files.
-    room::for_rewind_from(context, server, (source, &lineage)).await?;
+    free_space::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
 }
 
@@ -174,8 +177,8 @@ mod tests {
     use tokio::net::{TcpListener, UnixListener};
 
     use super::*;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::made_up::{answering, fatal, listening};
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::{answering, fatal, listening};
     use surus_pure::flow::node::State;
 
     /// pg_rewind removes that WAL, and no other node archives it. The copy would be given up for a source that is gone.

@@ -1,17 +1,20 @@
 //! Promotion of a standby, as the leader that the log names.
+pub mod restart;
+
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::clock;
-use crate::deadline::lock;
-use crate::node::{
-    NodeContext, callbacks, config_files, logical_slots, monitor, promotion_restart, slots,
-};
+use crate::guard::deadline::lock;
+use crate::node::health::monitor;
+use crate::node::hooks::callbacks;
+use crate::node::slots::{logical, physical};
+use crate::node::{NodeContext, config_files};
 use crate::operations::{guard, start_stop};
+use crate::os::clock;
 use crate::postgres::Server;
-use crate::postgres::session::Session;
+use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::promotion::{Patience, Replay, has_led_before};
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -93,7 +96,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     }
     server.skip_timelines_by(session.as_deref(), &control, timeline).await?;
     let files = config_files::apply_as_primary(context, &server).await?;
-    logical_slots::drop_unready(context, &server, timeline).await;
+    logical::drop_unready(context, &server, timeline).await;
     let first = match context.view().cluster.waits_from_the_start(&context.dynamic()) {
         true => server.next_transaction().await.ok(),
         false => None,
@@ -106,8 +109,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     if let Some(first) = first {
         note_waiting(context, &server, (timeline, first)).await;
     }
-    logical_slots::lead_on(context, &server).await;
-    slots::keep_slots(context).await;
+    logical::lead_on(context, &server).await;
+    physical::keep_slots(context).await;
     callbacks::started(context, Role::Primary);
     let context = context.clone();
     actix::spawn(async move {
@@ -189,7 +192,7 @@ async fn leave_recovery(
             );
         }
     }
-    promotion_restart::restart_without_archive(context).await?;
+    restart::restart_without_archive(context).await?;
     end_recovery_again(context, timeline).await
 }
 
@@ -229,7 +232,7 @@ async fn end_recovery_with_archive(
              {patience:?}; if {} names an archive file of the wrong size, put the whole one there",
             server.log_path().display()
         ));
-        promotion_restart::restart_with_archive(context).await?;
+        restart::restart_with_archive(context).await?;
         tokio::time::sleep(FILE_PAUSE).await;
         promoted = end_recovery_again(context, timeline).await;
     }
@@ -280,7 +283,7 @@ async fn end_recovery(
 }
 
 async fn go_on_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Problem> {
-    promotion_restart::restart_without_end_command(context).await?;
+    restart::restart_without_end_command(context).await?;
     context.server()?.promote(PROMOTE_MAX).await
 }
 

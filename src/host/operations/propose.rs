@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::clock;
 use crate::consensus::{GiveUpVote, Propose};
 use crate::node::NodeContext;
+use crate::os::clock;
 use surus_pure::cluster::command::{Command, Outcome};
 use surus_pure::cluster::readiness::{CandidateWait, Readiness};
 use surus_pure::cluster::{RaftId, received};
@@ -123,7 +123,7 @@ pub async fn give_up_vote(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
+    use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::sql_facts::SqlFacts;
     use surus_pure::cluster::state::HistoryRow;

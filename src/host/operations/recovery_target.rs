@@ -3,8 +3,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
-use crate::postgres::refusal::Refusal;
-use crate::postgres::session::{Session, literal};
+use crate::postgres::client::error::Refusal;
+use crate::postgres::client::session::{Session, literal};
 use crate::postgres::{Connection, Server};
 use surus_pure::operation::Report;
 use surus_pure::postgres::state::PgState;
@@ -214,8 +214,8 @@ async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::made_up::answering;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::answering;
 
     #[test]
     fn an_operator_is_told_what_recovery_waits_for() {

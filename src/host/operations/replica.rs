@@ -5,17 +5,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::rewind::heard_sql;
+use crate::node::NodeContext;
+use crate::node::archive::pending_wal;
 use crate::node::config_files;
-use crate::node::copy_method::{basebackup, run_method};
-use crate::node::local_state::CopyOutput;
-use crate::node::source::{self, replication_remote};
-use crate::node::{
-    NodeContext, adoption, copy_progress, monitor, remote_monitor, room, unarchived,
-};
+use crate::node::diagnostics::adoption;
+use crate::node::health::{monitor, remote_monitor};
+use crate::node::provision::run_method::{basebackup, run_method};
+use crate::node::provision::{free_space, progress};
+use crate::node::standby::source::{self, replication_remote};
+use crate::node::state::local::CopyOutput;
 use crate::operations::{data_directory, inspect};
-use crate::postgres::replica::Remote;
-use crate::postgres::tablespaces::tablespaces_of;
-use crate::postgres::{Server, method};
+use crate::postgres::Server;
+use crate::postgres::provision::basebackup::Remote;
+use crate::postgres::provision::custom_method;
+use crate::postgres::provision::tablespaces::tablespaces_of;
 use surus_pure::config::{CommandOption, HostPort, Postgresql, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{Report, Source, StartFault, WipePermission};
@@ -42,14 +45,14 @@ pub async fn check_method(
     }
     let server = context.server()?;
     if let Some(custom) = custom(context, name)? {
-        let program = server.script(method::command(&custom))?;
+        let program = server.script(custom_method::command(&custom))?;
         if let Some(shown) = program.missing() {
             return Err(problem!(
                 "postgresql.{name}: there is no program `{shown}` that can be run: correct `command`"
             ));
         }
-        if !custom.keep_data || room::must_preserve(context, &server)? {
-            room::for_copy(context, &server, source.as_ref()).await?;
+        if !custom.keep_data || free_space::must_preserve(context, &server)? {
+            free_space::for_copy(context, &server, source.as_ref()).await?;
         }
         return Ok(Report::Done);
     }
@@ -66,7 +69,7 @@ pub async fn check_method(
             lineage.system_identifier
         )),
         _ => {
-            room::for_copy(context, &server, Some(&source)).await?;
+            free_space::for_copy(context, &server, Some(&source)).await?;
             Ok(Report::Done)
         }
     }
@@ -147,11 +150,11 @@ pub async fn copy_cluster(
     if server.kill_leftovers().await? > 0 {
         tracing::warn!("ended a copy that an earlier life had left running");
     }
-    if !keep_data || room::must_preserve(context, &server)? {
+    if !keep_data || free_space::must_preserve(context, &server)? {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
     } else {
         server.ensure_exclusive().await?;
-        unarchived::hand_over(context, &server, unarchived::HAND_OVER_MAX).await?;
+        pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await?;
     }
     let _doing = context.doing(PgState::CreatingReplica);
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
@@ -247,7 +250,7 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
             (seen.server.postmaster_alive, streams)
         };
         if streams {
-            copy_progress::note_service(context);
+            progress::note_service(context);
             return Ok(Report::Done);
         }
         if !alive {

@@ -3,8 +3,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::propose::propose;
-use crate::clock;
-use crate::node::{NodeContext, monitor, remote_monitor, room, source};
+use crate::node::NodeContext;
+use crate::node::health::{monitor, remote_monitor};
+use crate::node::provision::free_space;
+use crate::node::standby::source;
+use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::command::Command;
 use surus_pure::cluster::facts::{Facts, Phase};
@@ -75,8 +78,8 @@ pub async fn check_divergence(
             report_loss(context, &server, &lineage, is_another, REPORT_MAX).await;
         }
         // A failure counts before pg_rewind, when the archive has been offered what waits for it.
-        room::for_wal(context, &server, (&source, &lineage)).await.ok();
-        room::for_rewind(context, &server).await?;
+        free_space::for_wal(context, &server, (&source, &lineage)).await.ok();
+        free_space::for_rewind(context, &server).await?;
     }
     tell_waiting(context, &source, &divergence);
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })

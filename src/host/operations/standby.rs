@@ -1,8 +1,11 @@
 //! Change of a standby's upstream, and its end.
 use std::rc::Rc;
 
+use crate::node::NodeContext;
 use crate::node::config_files;
-use crate::node::{NodeContext, callbacks, monitor, source};
+use crate::node::health::monitor;
+use crate::node::hooks::callbacks;
+use crate::node::standby::source;
 use crate::operations::start_stop;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::problem::Problem;
@@ -55,8 +58,8 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::made_up::{Process, facts, serving};
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::{Process, facts, serving};
     use surus_pure::postgres::state::Role;
 
     /// It would write on, with the settings of a standby.

@@ -2,15 +2,18 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::node::{
-    NodeContext, adoption, before_stop, callbacks, config_files, first_restore, logical_slots,
-    monitor, source, unarchived,
-};
+use crate::node::archive::pending_wal;
+use crate::node::diagnostics::adoption;
+use crate::node::health::monitor;
+use crate::node::hooks::{before_stop, callbacks};
+use crate::node::slots::logical;
+use crate::node::standby::{restore_command, source};
+use crate::node::{NodeContext, config_files};
 use crate::operations::{bootstrap, guard};
+use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
-use crate::postgres::processes::{blocking, is_pg_ctl_stopping};
-use crate::postgres::start::Ready;
-use crate::postgres::stop::StoppedBy;
+use crate::postgres::postmaster::start::Ready;
+use crate::postgres::postmaster::stop::StoppedBy;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::flow::node::State;
 use surus_pure::operation::{Report, StartAs, StopMode};
@@ -55,7 +58,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
             return started(context, &server, &start_as).await;
         }
     }
-    first_restore::forget(context);
+    restore_command::forget(context);
     let (standby, ready) = match &start_as {
         StartAs::Primary { epoch } | StartAs::Restored { epoch, .. } => {
             guard::must_be_armed(context, *epoch)?;
@@ -73,11 +76,11 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     if standby.is_some() && !server.files().is_there(&server.data_dir.join("standby.signal"))? {
         match standby {
             Some(Some(_)) => {
-                unarchived::hand_over(context, &server, unarchived::HAND_OVER_MAX).await?;
+                pending_wal::hand_over(context, &server, pending_wal::HAND_OVER_MAX).await?;
             }
-            _ => unarchived::hand_over_alone(context, &server).await,
+            _ => pending_wal::hand_over_alone(context, &server).await,
         }
-        logical_slots::follow_on(context, &server).await;
+        logical::follow_on(context, &server).await;
     }
     let server = context.listening_as_configured()?;
     let version = context.seen.borrow().versions.dynamic;
@@ -91,14 +94,14 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     if standby.is_some() {
         // Who leads again later must not wait for the standbys of then.
         context.sync_names.take();
-        logical_slots::install(context, &server, &files).await;
+        logical::install(context, &server, &files).await;
     }
     let_pg_ctl_see(context, &server).await?;
     if let StartAs::Primary { epoch } = &start_as {
         // Much has been read and written since: the guard may have ended.
         guard::must_be_armed(context, *epoch)?;
     }
-    let begun = first_restore::start(context, &server, &files, (standby, ready));
+    let begun = restore_command::start(context, &server, &files, (standby, ready));
     if until_ready(context, begun, server.misses_segment()).await? {
         // A change that came meanwhile found no server to reload: the housekeeping has to do it now.
         context.seen.borrow_mut().versions.applied = version;
@@ -235,7 +238,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     let _doing = context.doing(PgState::Stopping);
     context.seen.borrow_mut().shown.rest = PgState::Stopped;
     let stopped = server.stop(mode, Some(limit(context))).await?;
-    first_restore::forget(context); // pg_rewind may need the archive next
+    restore_command::forget(context); // pg_rewind may need the archive next
     let role = role_until_now(context);
     {
         let mut seen = context.seen.borrow_mut();

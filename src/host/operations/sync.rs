@@ -2,8 +2,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::node::NodeContext;
 use crate::node::config_files;
-use crate::node::{NodeContext, monitor};
+use crate::node::health::monitor;
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{
@@ -79,8 +80,8 @@ async fn put_names(context: &Rc<NodeContext>, server: &Server, value: &str) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::made_up::{Process, facts, serving};
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::{Process, facts, serving};
     use surus_pure::cluster::state::Sync;
 
     /// Its restart would hold up the commits of the leader.

@@ -18,9 +18,9 @@ use super::connection::{self, Inbound, Surroundings};
 use super::handshake::{self, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::{PeerEvent, tune};
-use crate::complaints::Complaints;
-use crate::panics::contain;
-use crate::rest::limit::network_of;
+use crate::daemon::panics::contain;
+use crate::log::rate_limit::Complaints;
+use crate::rest::server::connection_limit::network_of;
 use surus_pure::problem::Problem;
 
 /// Limit of inbound connections, handshakes included.

@@ -15,7 +15,7 @@ use super::queue::Queue;
 use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
-use crate::frame::Frame;
+use crate::peer::frame::Frame;
 use surus_pure::cluster::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -141,7 +141,7 @@ impl Peer {
     /// It greets anew: its state has changed, or its key.
     fn greeted(&mut self, bytes: &[u8], around: &mut Surroundings) -> Result<(), Problem> {
         #[cfg(test)]
-        crate::panics::tests::inject(bytes, "greeting");
+        crate::daemon::panics::tests::inject(bytes, "greeting");
         // It has to fit into the next handshake as well, and every greeting is judged, told and kept.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
             return Err(problem!("its greeting has {} bytes", bytes.len()));

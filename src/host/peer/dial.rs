@@ -16,8 +16,8 @@ use super::hello::{self, End};
 use super::queue::Queue;
 use super::tls::{self, Opened};
 use super::{PeerEvent, tune};
-use crate::complaints::REPEAT_AFTER;
-use crate::panics::contain;
+use crate::daemon::panics::contain;
+use crate::log::rate_limit::REPEAT_AFTER;
 use surus_pure::config::HostPort;
 use surus_pure::problem::problem;
 

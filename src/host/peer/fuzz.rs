@@ -15,7 +15,7 @@ use super::hello::{End, Hello};
 use super::identity::{Own, OwnKeys, Proof, Session};
 use super::pki::{Certificate, Pki};
 use super::tls::{Opened, Tls};
-use crate::store::PrivateKey;
+use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::config::{HostPort, JoinToken};
 

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use super::hello::{End, Hello};
 use super::pki::{Certificate, Pki};
 use super::tls;
-use crate::store::PrivateKey;
+use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::config::JoinToken;
 use surus_pure::consensus::quorum_loss::first_id;

@@ -12,7 +12,8 @@ mod accept;
 mod access;
 mod connection;
 mod dial;
-#[cfg(feature = "sim")]
+pub mod frame;
+#[cfg(feature = "testing")]
 pub(super) mod fuzz;
 pub(super) mod handshake;
 mod hello;
@@ -36,9 +37,9 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 use tracing::debug;
 
-pub use super::frame::{FRAME_BYTES_MAX, Frame};
 pub use accept::{INBOUND_MAX, STRANGERS_MAX};
 pub use access::{Access, Key, Keys};
+pub use frame::{FRAME_BYTES_MAX, Frame};
 pub use hello::{Hello, MAGIC, VERSION};
 pub use identity::{KEYS_MAX, OwnKeys};
 pub use pki::{Flaw, Pki};
@@ -48,7 +49,7 @@ use self::connection::Surroundings;
 use self::identity::Own;
 use self::queue::Queue;
 use self::routes::{Routes, Target};
-use super::listen;
+use super::os::listen;
 use surus_pure::cluster::known_keys::KnownKeys;
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::config::HostPort;
@@ -231,7 +232,7 @@ impl Drop for Peers {
 
 /// Sends small frames at once, and detects a vanished host within ten seconds.
 fn tune(stream: &TcpStream) {
-    super::keepalive::enable(stream);
+    super::os::keepalive::enable(stream);
     if let Err(e) = sockopt::set_tcp_nodelay(stream, true) {
         debug!("cannot tune a connection of a peer: {e}");
     }

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::panics::tests::with_hook;
+use crate::daemon::panics::tests::with_hook;
 
 async fn node(id: u64) -> (Peers, mpsc::Receiver<PeerEvent>, HostPort) {
     let address = |port| HostPort { host: "127.0.0.1".into(), port };

@@ -24,8 +24,8 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::hello::{End, Hello, clip};
 use super::wire::CERTIFICATE_BYTES_MAX;
-use crate::key_pair::Files;
-use crate::postgres::tls::{certificates, ends_at, in_time};
+use crate::tls::key_pair::Files;
+use crate::tls::libpq::{certificates, ends_at, in_time};
 use surus_pure::cluster::known_keys::KnownKeys;
 use surus_pure::config::{Config, RaftTls};
 use surus_pure::problem::{Problem, ResultExt, problem};

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::frame::{FRAME_BYTES_MAX, Frame};
+use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 
 /// Frames that may wait for one address.
 pub const FRAMES_MAX: usize = 1024;

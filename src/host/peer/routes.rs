@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
 
 use super::queue::Queue;
-use crate::frame::Frame;
+use crate::peer::frame::Frame;
 use surus_pure::config::HostPort;
 
 /// One address that is dialled.

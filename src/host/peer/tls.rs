@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
-use crate::store::PrivateKey;
+use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::node_key::NodeKey;
 
 /// Name of this protocol in a TLS handshake.

@@ -7,7 +7,7 @@ use tokio_util::bytes::{Bytes, BytesMut};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::tls::Stream;
-use crate::frame::{FRAME_BYTES_MAX, Frame};
+use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 use surus_pure::problem::{Problem, problem};
 
 /// Largest frame of a handshake, in bytes; bounds the memory that an unknown peer can claim

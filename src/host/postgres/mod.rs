@@ -13,82 +13,20 @@ use surus_pure::postgres::session_options::tool_options;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::{Problem, problem};
 
-pub mod account;
-mod alone;
-mod archive_status;
-mod aside;
-pub mod bootstrap_marker;
-pub mod callback;
-pub mod check_settings;
-mod cleaning;
-pub mod client_probe;
-pub mod conf_files;
-mod conflicts;
-pub mod connect;
-pub mod copy_id;
-pub mod copy_report;
-pub mod create;
-mod data_lock;
-pub mod disk;
-pub mod files;
-mod filling;
-mod fork;
-pub mod held;
-pub mod home_files;
-pub mod inhabitants;
-pub mod inspect;
-mod io_uring;
-mod least_limits;
-mod legacy;
-mod libraries;
-mod locations;
-mod logical_slots;
-mod made_conf;
-#[cfg(test)]
-pub mod made_up;
-pub mod method;
-mod modes;
-mod needs;
-pub mod old_wal;
-mod others;
-mod own_archiver;
-mod own_links;
-pub mod ownership;
-pub mod passfile;
-pub mod processes;
-pub mod program;
-pub mod promote;
-pub mod query;
-mod receiver;
-pub mod refusal;
-pub mod removal;
-pub mod replica;
-mod restoring;
-pub mod rewind;
-pub(crate) mod rewind_space;
-pub mod rights;
-pub mod roles;
-pub mod room;
-mod saved_restore_command;
-mod server_log;
-pub mod session;
-mod shared_storage;
-mod shut_down;
-pub mod slots;
-mod socket_lock;
-pub mod start;
-pub mod stop;
-pub mod sync;
-pub mod tablespaces;
-pub mod timelines;
-pub mod tls;
-mod tls_files;
-pub mod unarchived;
-pub mod upstream;
-mod wal_end;
+pub mod client;
+pub mod conf;
+pub mod datadir;
+pub mod postmaster;
+pub mod process;
+pub mod provision;
+pub mod recovery;
+pub mod replication;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod wal;
 
-use account::Account;
-use program::Program;
+use super::os::account::Account;
+use process::command::Program;
 
 /// A data directory, the binaries for it, and how to reach the server in it.
 #[derive(Clone, Debug)]
@@ -114,10 +52,10 @@ pub struct Server {
     pub state_dir: PathBuf,
     /// Hold on the postmaster from its start, or from the first inspection, on; shared by all
     /// copies of this value.
-    pub held: held::Held,
+    pub held: process::pidfd::Held,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Server {
     /// A server of this account in a directory of its own; nothing of it can be started.
     pub fn example(dir: &Path) -> Server {
@@ -154,7 +92,7 @@ pub struct Connection {
     pub options: Vec<(String, String)>,
     /// The running server's socket, preferred to `host` where the server has one; `None`: not
     /// wanted.
-    pub socket: Option<connect::Socket>,
+    pub socket: Option<client::connect::Socket>,
     /// Name or address by which others reach the server: its certificate may have that alone. `None`: only
     /// `host` counts.
     pub public_host: Option<String>,

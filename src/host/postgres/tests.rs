@@ -2,7 +2,7 @@ use std::fs::{Permissions, create_dir, set_permissions};
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::postgres::made_up::{install, with_programs};
+use crate::postgres::testing::{install, with_programs};
 
 #[test]
 fn reads_the_major_version() {

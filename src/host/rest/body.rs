@@ -6,7 +6,7 @@ use actix_web::web::Payload;
 use actix_web::{HttpMessage, HttpRequest};
 use serde_json::{Map, Value};
 
-use super::audit::Asked;
+use super::auth::audit::Asked;
 use super::reply::Reply;
 use surus_pure::cluster::nesting::{self, NESTING_MAX};
 

@@ -8,10 +8,11 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::tls::Tls;
-use super::{current, door};
-use crate::panics;
-use crate::request::Handle;
+use super::current;
+use super::server::listener;
+use super::server::tls::Tls;
+use crate::daemon::panics;
+use crate::rest::handle::Handle;
 use surus_pure::view::View;
 
 /// Starts a run in the input: `REPEAT, n, byte` stands for 2^n copies of `byte`. Fuzzers produce a
@@ -44,7 +45,9 @@ fn start() -> SocketAddr {
     thread::spawn(move || {
         actix::System::new().block_on(async {
             let tls = Tls::of(&current(&handle)).expect("no certificate is configured");
-            door::serve((vec![listener], None), tls, handle).expect("the listener is usable").await
+            listener::serve((vec![listener], None), tls, handle)
+                .expect("the listener is usable")
+                .await
         })
     });
     address
@@ -86,7 +89,7 @@ fn exchange(request: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::panics::tests::with_hook;
+    use crate::daemon::panics::tests::with_hook;
 
     #[test]
     fn target_fails_on_contained_panic() {

@@ -2,35 +2,15 @@
 //!
 //! Reads answer from the node's latest published view and never wait for Raft. Changes go through
 //! [`Handle::requests`]; a call that takes long holds only its own connection.
-pub(super) mod access;
-mod audit;
-mod balancers;
+pub(crate) mod auth;
 mod body;
-mod browser;
-mod change;
-mod check_config;
-mod default_host;
-mod door;
-mod failsafe;
-#[cfg(feature = "sim")]
+#[cfg(feature = "testing")]
 pub(super) mod fuzz;
-mod guesses;
-mod hosts;
-mod idle;
-mod interface;
-pub(super) mod limit;
-#[cfg(test)]
-mod listener_tests;
-mod members;
-mod own_certificate;
-mod rate;
-pub(super) mod read;
-mod refused;
+pub mod handle;
+mod health_check_clients;
 mod reply;
-pub(super) mod socket;
-mod switch;
-mod tls;
-mod tokens;
+pub(crate) mod routes;
+pub(crate) mod server;
 
 use std::io;
 use std::sync::Arc;
@@ -39,14 +19,14 @@ use actix_web::dev::Server;
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, web};
 
-use self::balancers::Balancers;
 use self::body::Body;
-use self::door::{Certified, Encrypted};
-pub use self::interface::Interface;
+use self::health_check_clients::Balancers;
 use self::reply::{Reply, render};
-use self::tls::Tls;
-use crate::request::Handle;
-use crate::{clock, listen};
+pub use self::server::interface::Interface;
+use self::server::listener::{Certified, Encrypted};
+use self::server::tls::Tls;
+use crate::os::{clock, listen};
+use crate::rest::handle::Handle;
 use surus_pure::config::{HostPort, RestRole};
 use surus_pure::patroni::rights;
 use surus_pure::patroni::snapshot::Snapshot;
@@ -77,8 +57,8 @@ fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Serv
         rustix::net::listen(listener, BACKLOG)?;
     }
     // Last: a daemon that cannot listen must not take the socket of one that does.
-    let local = socket::open(&current(&handle));
-    door::serve((opened, local), tls, handle).map_err(told)
+    let local = server::unix_socket::open(&current(&handle));
+    server::listener::serve((opened, local), tls, handle).map_err(told)
 }
 
 fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
@@ -105,14 +85,14 @@ async fn dispatch(
     payload: web::Payload,
     handle: web::Data<Handle>,
 ) -> HttpResponse {
-    let _under_way = idle::UnderWay::begin();
-    let paced = rate::pace(&request, &handle).await;
+    let _under_way = server::idle_timeout::UnderWay::begin();
+    let paced = auth::rate_limit::pace(&request, &handle).await;
     let config = current(&handle);
     let reply = match paced {
         Ok(()) => route(&request, payload, &handle).await,
         Err(refusal) => refusal,
     };
-    audit::name(&request, render(reply, &config.restapi))
+    auth::audit::name(&request, render(reply, &config.restapi))
 }
 
 async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {
@@ -122,7 +102,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
         // Balancers and monitors ask so, whatever the path.
         Method::HEAD | Method::OPTIONS => Reply::bare(answer(request, handle, segment).await.code),
         ref method if rights::needed(method.as_str(), segment).is_some() => {
-            audit::change(request, payload, handle).await
+            auth::audit::change(request, payload, handle).await
         }
         ref method => Reply::error(501, format!("Unsupported method ('{method}')")),
     }
@@ -135,7 +115,7 @@ async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply 
     if let Some(balancers) = Balancers::of(request) {
         balancers.note(request, segment);
     }
-    read::get(handle, segment, request.path(), request.query_string()).await
+    routes::read::get(handle, segment, request.path(), request.query_string()).await
 }
 
 /// Answers the reads that depend on who asks. All others go without the request, as clients send no password with
@@ -143,31 +123,32 @@ async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply 
 async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     let path = request.path();
     match segment {
-        "events" => match access::prove_reader(request, handle).await {
-            Ok(()) => read::events(handle),
+        "events" => match auth::access::prove_reader(request, handle).await {
+            Ok(()) => routes::read::events(handle),
             Err(refusal) => refusal,
         },
         // With all its secrets: as a change of the configuration.
-        "snapshot" => match access::check_read(request, handle).await {
+        "snapshot" => match auth::access::check_read(request, handle).await {
             Ok(asker) => match rights::may(asker.role, "GET", segment) {
-                Ok(()) => read::saved(handle).await,
+                Ok(()) => routes::read::saved(handle).await,
                 Err(refusal) => refusal.into(),
             },
             Err(refusal) => refusal,
         },
-        "dump" => read::dump(handle, access::is_trusted(request, handle).await).await,
+        "dump" => routes::read::dump(handle, auth::access::is_trusted(request, handle).await).await,
         "doctor" => {
-            let is_admin = access::is_admin(request, handle).await;
+            let is_admin = auth::access::is_admin(request, handle).await;
             let balancers = Balancers::of(request).filter(|_| is_admin);
             let balancers = balancers.map(|seen| seen.shown()).unwrap_or_default();
-            read::doctor(handle, is_admin, balancers).await
+            routes::read::doctor(handle, is_admin, balancers).await
         }
         _ if is_configuration(path) => {
             // Where nothing is hidden no password is asked for, and no name is looked up.
-            let sees_all = !read::has_secrets(handle) || access::is_admin(request, handle).await;
-            read::configuration(handle, segment, sees_all)
+            let sees_all =
+                !routes::read::has_secrets(handle) || auth::access::is_admin(request, handle).await;
+            routes::read::configuration(handle, segment, sees_all)
         }
-        _ => read::get(handle, segment, path, request.query_string()).await,
+        _ => routes::read::get(handle, segment, path, request.query_string()).await,
     }
 }
 
@@ -194,35 +175,35 @@ async fn changed(
 ) -> Reply {
     use surus_pure::patroni::switchover::Action;
     #[cfg(test)]
-    crate::panics::tests::inject(request.path().as_bytes(), "change");
+    crate::daemon::panics::tests::inject(request.path().as_bytes(), "change");
     let (body, segment) = (Body { request, payload }, segment(request.path()));
     if let Err(answer) = rights::may(role, request.method().as_str(), segment) {
         return answer.into();
     }
     match (request.method().as_str(), segment) {
-        ("PATCH", "config") => change::patch_config(handle, body, role).await,
-        ("PUT", "config") => change::put_config(handle, body).await,
-        ("POST", "check-config") => change::check_only(handle, body).await,
-        ("POST", "reload") => change::reload(handle).await,
-        ("POST", "restart") => change::restart(handle, body).await,
-        ("DELETE", "restart") => change::delete_restart(handle).await,
-        ("POST", "reinitialize") => change::reinitialize(handle, body).await,
-        ("DELETE", "reinitialize") => change::delete_reinitialize(handle).await,
-        ("POST", "switchover") => switch::post(handle, body, Action::Switchover).await,
-        ("POST", "failover") => switch::post(handle, body, Action::Failover).await,
-        ("DELETE", "switchover") => switch::delete(handle).await,
+        ("PATCH", "config") => routes::admin::patch_config(handle, body, role).await,
+        ("PUT", "config") => routes::admin::put_config(handle, body).await,
+        ("POST", "check-config") => routes::admin::check_only(handle, body).await,
+        ("POST", "reload") => routes::admin::reload(handle).await,
+        ("POST", "restart") => routes::admin::restart(handle, body).await,
+        ("DELETE", "restart") => routes::admin::delete_restart(handle).await,
+        ("POST", "reinitialize") => routes::admin::reinitialize(handle, body).await,
+        ("DELETE", "reinitialize") => routes::admin::delete_reinitialize(handle).await,
+        ("POST", "switchover") => routes::switchover::post(handle, body, Action::Switchover).await,
+        ("POST", "failover") => routes::switchover::post(handle, body, Action::Failover).await,
+        ("DELETE", "switchover") => routes::switchover::delete(handle).await,
         ("DELETE", "members") => {
-            members::remove(handle, request.path(), request.query_string()).await
+            routes::members::remove(handle, request.path(), request.query_string()).await
         }
-        ("PATCH", "members") => members::change(handle, request.path(), body).await,
-        ("POST", "rekey") => members::rekey(handle).await,
-        ("POST", "arbiter") => members::move_arbiter(handle, body).await,
-        ("POST", "upgrade") => members::end_upgrade(handle).await,
-        ("POST", "tokens") => tokens::issue(handle, body).await,
-        ("DELETE", "tokens") => tokens::revoke(handle, request.path()).await,
-        ("POST", "leader-is-down") => change::leader_is_down(handle, body).await,
-        ("POST", "promote-cluster") => change::promote_cluster(handle, body).await,
-        ("POST", "failsafe") => failsafe::promise(handle, body).await,
+        ("PATCH", "members") => routes::members::change(handle, request.path(), body).await,
+        ("POST", "rekey") => routes::members::rekey(handle).await,
+        ("POST", "arbiter") => routes::members::move_arbiter(handle, body).await,
+        ("POST", "upgrade") => routes::members::end_upgrade(handle).await,
+        ("POST", "tokens") => routes::tokens::issue(handle, body).await,
+        ("DELETE", "tokens") => routes::tokens::revoke(handle, request.path()).await,
+        ("POST", "leader-is-down") => routes::admin::leader_is_down(handle, body).await,
+        ("POST", "promote-cluster") => routes::admin::promote_cluster(handle, body).await,
+        ("POST", "failsafe") => routes::failsafe::promise(handle, body).await,
         _ => Reply::text(202, "shutdown scheduled"),
     }
 }

@@ -3,9 +3,9 @@ use std::collections::VecDeque;
 
 use serde_json::Value;
 
-use super::doors::{base, member_doors, of_own_cluster, stays_here};
+use super::endpoints::{base, member_doors, of_own_cluster, stays_here};
 use super::{Client, listens, parse};
-use crate::dump;
+use crate::storage::offline_dump;
 use surus_pure::problem::{Problem, problem};
 
 impl Client {
@@ -68,7 +68,7 @@ impl Client {
     fn remembered_doors(&self) -> Vec<String> {
         let config =
             self.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
-        let stored = config.and_then(|config| dump::from_state_dir(config).ok());
+        let stored = config.and_then(|config| offline_dump::from_state_dir(config).ok());
         stored.map(|dump| member_doors(&dump["cluster"]["members"])).unwrap_or_default()
     }
 

@@ -10,7 +10,7 @@ use ureq::Error;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, Either, Transport};
 
 use super::stream::Connected;
-use crate::keepalive;
+use crate::os::keepalive;
 use surus_pure::keepalive::CONNECT_TIMEOUT;
 
 /// Connects by TCP unless an earlier connector has already connected.

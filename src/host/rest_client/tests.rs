@@ -110,7 +110,7 @@ fn answer(mut stream: impl Read + Write, word: &str) {
 #[test]
 fn the_socket_of_this_host_is_for_its_own_node_alone() {
     let place = tempfile::tempdir().expect("a directory");
-    let at_socket = UnixListener::bind(place.path().join(socket::NAME)).expect("it opens");
+    let at_socket = UnixListener::bind(place.path().join(unix_socket::NAME)).expect("it opens");
     let [own, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [own_at, other_at] = [&own, &other].map(|it| it.local_addr().expect("it is bound"));
     let text = format!(

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use surus::host::guard::stray::end_strays;
+use surus::host::guard::orphans::end_strays;
 use surus::pure::guard::Grant;
 
 use super::*;

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, getsid};
-use surus::host::clock;
 use surus::host::guard::Guard;
+use surus::host::os::clock;
 use tokio::time::sleep;
 
 use home::{

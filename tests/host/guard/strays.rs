@@ -1,12 +1,12 @@
 //! Guards of nodes that are gone.
-use surus::host::guard::stray;
+use surus::host::guard::orphans;
 
 use super::home::{Home, made_up_server, until};
 use super::*;
 
 fn end_strays(home: &Home, known: Option<u32>) -> usize {
     let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
-    stray::end_strays(&home.path().join("data"), known, Some(binary))
+    orphans::end_strays(&home.path().join("data"), known, Some(binary))
 }
 
 #[tokio::test]

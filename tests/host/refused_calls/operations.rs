@@ -2,10 +2,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use surus::host::os::private_file;
 use surus::host::postgres::Server;
-use surus::host::postgres::conf_files::{ConfFiles, Signal};
-use surus::host::postgres::unarchived::Originals;
-use surus::host::private;
+use surus::host::postgres::conf::files::{ConfFiles, Signal};
+use surus::host::postgres::wal::archive_pending::Originals;
 use surus::pure::problem::{Problem, ResultExt};
 
 /// State to compare, by name: files with their text, or what is read from them.
@@ -20,8 +20,8 @@ pub struct Operation {
 
 /// A note of the daemon's own about processes.
 const NOTE: Operation = Operation {
-    prepare: |server| private::write(&server.state_dir.join("note"), "old").expect("written"),
-    run: |server| private::write(&server.state_dir.join("note"), "new").context("the note"),
+    prepare: |server| private_file::write(&server.state_dir.join("note"), "old").expect("written"),
+    run: |server| private_file::write(&server.state_dir.join("note"), "new").context("the note"),
     parts: files,
 };
 

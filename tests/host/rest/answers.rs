@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
-use surus::host::request::Request;
+use surus::host::rest::handle::Request;
 use surus::pure::cluster::command::{Command, Outcome};
 use surus::pure::cluster::node_key::NodeKey;
 use surus::pure::postgres::state::PgState;

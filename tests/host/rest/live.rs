@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surus::host::request::Handle;
+use surus::host::rest::handle::Handle;
 use surus::pure::cluster::command::Outcome;
 use surus::pure::postgres::state::PgState;
 use tokio::sync::{mpsc, watch};
@@ -42,7 +42,7 @@ impl Live {
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
         // The made-up clock stands still; a real one would find every view too old.
-        let now = surus::host::clock::now();
+        let now = surus::host::os::clock::now();
         node.view.now = now;
         node.view.raft.quorum_at = now;
         node.view.lease.deadline = node.view.lease.deadline.map(|_| now + lease_ms);

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::consensus::peer_tests::{core_of, node};
-use crate::node::made_up::MadeUp;
+use crate::node::testing::MadeUp;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
 

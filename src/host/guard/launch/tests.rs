@@ -12,7 +12,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
         let own = identity(pid).expect("it can be read").expect("it runs");
         let identity = if is_its_own { own } else { "of before".into() };
         // As 0.2.0 notes it, so that its guard is known after an upgrade.
-        private::write(&file, &format!("{pid}\n{identity}\n7\nsurus\n")).expect("written");
+        private_file::write(&file, &format!("{pid}\n{identity}\n7\nsurus\n")).expect("written");
         let found = find(&file).map(|found| found.is_some()).ok();
         let started = Guard::ensure(dir.path(), dir.path(), Some(Path::new("/bin/false")));
         let is_tried = started.is_err_and(|error| error.raw_os_error().is_none());
@@ -27,7 +27,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
 /// It would take the server that is started next for the one of before, and end it.
 #[test]
 fn a_guard_that_is_disarmed_has_read_that() {
-    let guard = Guard::unread(1, crate::clock::now() + 60_000);
+    let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
     let before = guard.page.bell();
     guard.begin_reading();
     guard.disarm();
@@ -38,7 +38,7 @@ fn a_guard_that_is_disarmed_has_read_that() {
 /// The thread that waits for it polls PostgreSQL as well, and runs the flows: all that stood still for three seconds.
 #[tokio::test]
 async fn a_guard_that_is_late_holds_up_nothing_else() {
-    let guard = Guard::unread(1, crate::clock::now() + 60_000);
+    let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
     let others = async {
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -2,9 +2,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use super::*;
+use crate::os::procfs::start_ticks;
 use crate::postgres::Server;
-use crate::postgres::made_up::Process;
-use crate::postgres::processes::start_ticks;
+use crate::postgres::testing::Process;
 
 fn guard_of(data: &Path) -> Guard {
     let (bytes, mut path) = (data.as_os_str().as_bytes(), [0; PATH_BYTES_MAX]);

@@ -3,9 +3,12 @@ use std::rc::Rc;
 
 use super::refused::name_refused_rule;
 use super::{files, files_in_role};
-use crate::node::{NodeContext, callbacks, monitor, source};
+use crate::node::NodeContext;
+use crate::node::health::monitor;
+use crate::node::hooks::callbacks;
+use crate::node::standby::source;
 use crate::postgres::Server;
-use crate::postgres::conf_files::ConfFiles;
+use crate::postgres::conf::files::ConfFiles;
 use surus_pure::config::{HostPort, overridden};
 use surus_pure::operation::Source;
 use surus_pure::postgres::recovery::setting_in;

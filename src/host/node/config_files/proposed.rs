@@ -1,10 +1,10 @@
 //! Checks a change of the dynamic configuration against PostgreSQL before the change is stored.
 use serde_json::Value;
 
-use super::needs::check_needs;
+use super::prerequisites::check_needs;
 use crate::node::NodeContext;
 use crate::postgres::Server;
-use crate::postgres::check_settings::{Refusal, Scope, Subject, Verdict};
+use crate::postgres::conf::validate::{Refusal, Scope, Subject, Verdict};
 use surus_pure::cluster::merge::merge;
 use surus_pure::config::by_role::holds_parameters;
 use surus_pure::config::{Dynamic, Postgresql, effective};

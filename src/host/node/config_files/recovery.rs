@@ -1,7 +1,7 @@
 //! PostgreSQL's configuration files for the recovery of a restored cluster.
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
-use crate::postgres::conf_files::{ConfFiles, Signal};
+use crate::postgres::conf::files::{ConfFiles, Signal};
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::hba::trusting;
 use surus_pure::postgres::recovery::{self, Restored};

@@ -1,10 +1,10 @@
 //! Keeps stored settings and rules that PostgreSQL refuses out of its files, so that the node stays
 //! in service.
+use crate::log::redact;
 use crate::node::NodeContext;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::check_settings::{Refusal, Subject, Verdict};
-use crate::postgres::processes::blocking;
-use crate::secrets;
+use crate::postgres::conf::validate::{Refusal, Subject, Verdict};
 use surus_pure::postgres::entries::{Entry, Kind};
 use surus_pure::postgres::hba::{file_text, is_ours};
 use surus_pure::postgres::settings::{Parameters, raise};
@@ -84,7 +84,7 @@ pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String>
 pub(super) async fn name_refused_rule(context: &NodeContext, server: &Server) {
     match refused_rule(server).await {
         Ok(Some(refused)) => {
-            let refused = secrets::shown(&refused).unwrap_or_default();
+            let refused = redact::shown(&refused).unwrap_or_default();
             context.warn_once(&format!(
                 "PostgreSQL cannot read its pg_hba.conf ({refused}): correct it before the next start, which \
                  would fail; until then the rules of before stay in force"
@@ -127,9 +127,9 @@ pub(super) async fn raise_to_data(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::made_up::MadeUp;
-    use crate::postgres::check_settings::Scope;
-    use crate::postgres::made_up::answering;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::conf::validate::Scope;
+    use crate::postgres::testing::answering;
     use surus_pure::postgres::entries::of_rules;
 
     async fn written(node: &MadeUp, lines: &[String]) -> Option<String> {

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::made_up::MadeUp;
+use crate::node::testing::MadeUp;
 
 #[test]
 fn a_replica_looks_for_its_upstream_as_often_as_the_operator_says() {

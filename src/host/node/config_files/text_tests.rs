@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::node::made_up::MadeUp;
-use crate::postgres::made_up::Process;
+use crate::node::testing::MadeUp;
+use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::flow::node::Node;

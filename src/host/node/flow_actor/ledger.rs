@@ -3,9 +3,9 @@ use std::io;
 
 use serde_json::Value;
 
-use crate::clock;
-use crate::fence::fence;
+use crate::fatal::fence;
 use crate::node::NodeContext;
+use crate::os::clock;
 use surus_pure::machine::any::{AnyJournal, JournalEntry};
 use surus_pure::view::Recorded;
 

@@ -4,8 +4,8 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::node::cycle::situation;
-use crate::node::made_up::{MadeUp, within};
+use crate::node::ha_loop::situation;
+use crate::node::testing::{MadeUp, within};
 use surus_pure::cluster::state::Sync;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;

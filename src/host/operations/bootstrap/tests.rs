@@ -3,10 +3,10 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::*;
-use crate::clock;
 use crate::guard::Guard;
-use crate::node::made_up::MadeUp;
-use crate::postgres::made_up::control_data;
+use crate::node::testing::MadeUp;
+use crate::os::clock;
+use crate::postgres::testing::control_data;
 use surus_pure::postgres::recovery::Restored;
 
 /// A node that creates its cluster by the method `pitr`, which runs the program `restore`.

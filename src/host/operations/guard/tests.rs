@@ -2,9 +2,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::guard::GuardHandle;
-use crate::node::made_up::{MadeUp, within};
+use crate::node::testing::{MadeUp, within};
 use crate::node::watchdog::keep_watchdog;
-use crate::postgres::made_up::Process;
+use crate::postgres::testing::Process;
 use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;

@@ -3,8 +3,8 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::*;
 use crate::guard::Guard;
-use crate::node::made_up::MadeUp;
-use crate::postgres::made_up::{Process, answering, facts, serving};
+use crate::node::testing::MadeUp;
+use crate::postgres::testing::{Process, answering, facts, serving};
 use surus_pure::cluster::node_key::NodeKey;
 use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::cluster::state::Sync;

@@ -6,12 +6,12 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::node::host_facts;
-use crate::node::made_up::MadeUp;
-use crate::postgres::inspect::COPIED;
-use crate::postgres::made_up::{Process, answering, install};
-use crate::postgres::processes;
-use crate::programs::PROGRAMS;
+use crate::config::bin_dir::PROGRAMS;
+use crate::node::diagnostics::host;
+use crate::node::testing::MadeUp;
+use crate::os::procfs;
+use crate::postgres::datadir::inspect::COPIED;
+use crate::postgres::testing::{Process, answering, install};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::flow::node::Node;
@@ -153,7 +153,7 @@ async fn a_copy_in_service_proves_its_method() {
         node.context.flows.borrow_mut().note(&Machine::start(build).0);
         node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
         assert_eq!(watch_replay(&node.context).await, Ok(Report::Done));
-        host_facts::look(&node.context).await.untried_methods
+        host::look(&node.context).await.untried_methods
     };
     assert_eq!(untried(BASEBACKUP).await, ["tool"]);
     assert!(untried("tool").await.is_empty());
@@ -301,7 +301,7 @@ async fn data_are_left_to_a_tool_once_nothing_else_needs_them() {
     let waits = "pg_wal/archive_status/000000010000000000000001.ready";
     std::fs::write(server.data_dir.join(waits), "").expect("written");
     let mut left = Command::new("sleep");
-    left.arg("600").env(processes::MARK, &server.state_dir).env(processes::LIFE, "1-1");
+    left.arg("600").env(procfs::MARK, &server.state_dir).env(procfs::LIFE, "1-1");
     let mut left = left.process_group(0).spawn().expect("it runs");
     std::fs::write(pid, left.id().to_string()).expect("written");
     let copied = copy_cluster(&node.context, "delta", None, true).await;

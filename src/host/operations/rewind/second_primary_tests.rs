@@ -1,7 +1,7 @@
 //! Histories after a second primary: a standby that was promoted, or an old leader that was started, by hand.
 use super::tests::on_timeline_2;
 use super::*;
-use crate::node::made_up::MadeUp;
+use crate::node::testing::MadeUp;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
 use surus_pure::postgres::lsn::Lsn;

@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::made_up::MadeUp;
-use crate::postgres::made_up::{answering, control_data, telling};
+use crate::node::testing::MadeUp;
+use crate::postgres::testing::{answering, control_data, telling};
 use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::cluster::state::Pause;

@@ -1,6 +1,6 @@
 //! Judgement of the other side: by its greeting, its keys, and the password or token that lets it in.
 use super::{Failure, Greeting, Side};
-use crate::clock;
+use crate::os::clock;
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
 use crate::peer::identity::{Own, Session, Shown, is_signed};
 use surus_pure::cluster::known_keys::KnownKeys;

@@ -1,0 +1,257 @@
+//! The directory of PostgreSQL's programs.
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{Access, access};
+use rustix::process::geteuid;
+
+use crate::os::account::Account;
+use crate::os::environment::clean_environment;
+use crate::os::fs::Files;
+use crate::os::privileges::is_roots;
+
+use surus_pure::config::Postgresql;
+use surus_pure::postgres::connection_security::unknown_to;
+use surus_pure::postgres::version::{MANAGED, Version};
+use surus_pure::problem::{Problem, problem};
+
+/// Programs without which Surus does not start. `check_prerequisites` reports the others.
+pub const PROGRAMS: [&str; 6] =
+    ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
+
+/// Limit for a program that only says its version.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+const STEP: Duration = Duration::from_millis(2);
+
+/// Distributions' usual places; `*` stands for a version.
+const USUAL: [&str; 3] = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"];
+
+/// The directory whose programs serve `postgresql`: its bin_dir, else the newest found in PATH or
+/// in the usual places; if the data directory exists, the newest of its major version. The error
+/// names the missing programs and the directories that were searched.
+pub fn find_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
+    complete(postgresql, select_bin_dir(postgresql)?)
+}
+
+/// The same for data of this major version, whatever the data directory holds now.
+pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
+    complete(postgresql, select(postgresql, Some(major))?)
+}
+
+fn complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
+    let missing = missing_programs(postgresql, &dir);
+    if missing.is_empty() {
+        return Ok(dir);
+    }
+    Err(problem!("`{}` has no {}; install them there", dir.display(), missing.join(", ")))
+}
+
+/// As [`find_bin_dir`], without a check of a configured bin_dir.
+pub(crate) fn select_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
+    select(postgresql, data_version(&postgresql.data_dir).map(Version::major))
+}
+
+fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Problem> {
+    if let Some(dir) = &postgresql.bin_dir {
+        return Ok(dir.clone());
+    }
+    let is_whole = |dir: &PathBuf| missing_programs(postgresql, dir).is_empty();
+    let server = postgresql.bin_names.of("postgres");
+    let found = candidates().into_iter().filter(is_whole);
+    let found = found.filter_map(|dir| Some((version_of(&dir.join(server))?, dir)));
+    newest(found, wanted).ok_or_else(|| {
+        let version = wanted.map(|major| format!(" of version {major}")).unwrap_or_default();
+        problem!(
+            "no PostgreSQL{version} with {} was found in PATH, {}; install it or set bin_dir",
+            PROGRAMS.join(", "),
+            USUAL.join(", ")
+        )
+    })
+}
+
+/// The newest of these programs that are of this major version; `None`: of any. The first of equals: PATH is searched
+/// before the usual places.
+fn newest(
+    programs: impl Iterator<Item = (Version, PathBuf)>,
+    wanted: Option<u32>,
+) -> Option<PathBuf> {
+    let fitting = programs.filter(|(version, _)| wanted.is_none_or(|w| version.major() == w));
+    let newest = fitting.reduce(|best, next| if next.0 > best.0 { next } else { best });
+    newest.map(|(_, dir)| dir)
+}
+
+/// Those of the programs that `dir` lacks or does not let us run.
+pub(crate) fn missing_programs<'a>(postgresql: &'a Postgresql, dir: &Path) -> Vec<&'a str> {
+    let runs = |program: &&str| is_executable(&dir.join(program));
+    let names = PROGRAMS.into_iter().map(|program| postgresql.bin_names.of(program));
+    names.filter(|program| !runs(program)).collect()
+}
+
+/// Returns the first connection security setting that the programs in `dir` do not have, as its key
+/// and the reason. PostgreSQL's programs would otherwise connect without the setting.
+pub(crate) fn unknown_security_setting(
+    postgresql: &Postgresql,
+    dir: &Path,
+) -> Option<(String, String)> {
+    let accounts = [
+        ("superuser", Some(&postgresql.superuser)),
+        ("replication", Some(&postgresql.replication)),
+        ("rewind", postgresql.rewind.as_ref()),
+    ];
+    let first_unknown = |version| {
+        accounts.into_iter().find_map(|(account, user)| {
+            let unknown = unknown_to(version, &user?.options)?;
+            let key = format!("postgresql.authentication.{account}.{}", unknown.keyword);
+            Some((key, unknown.reason))
+        })
+    };
+    // The program is run only if a setting depends on its version.
+    first_unknown(Version::major_release(*MANAGED.start()))?;
+    let server = dir.join(postgresql.bin_names.of("postgres"));
+    match version_of(&server) {
+        Some(version) => first_unknown(version),
+        None => {
+            let reason = format!("could not get the version of {}; check it", server.display());
+            Some(("postgresql.bin_dir".to_owned(), reason))
+        }
+    }
+}
+
+pub(crate) fn is_executable(path: &Path) -> bool {
+    path.is_file() && access(path, Access::EXEC_OK).is_ok()
+}
+
+/// The version that `postgres --version` in `dir` prints; `None` where it cannot be run.
+pub fn program_version(dir: &Path) -> Option<Version> {
+    version_of(&dir.join("postgres"))
+}
+
+/// The same of a server program with another name.
+pub(crate) fn version_of(server: &Path) -> Option<Version> {
+    let mut question = as_owner(server).ok()?;
+    let output = answer_of(question.arg("--version"), ANSWER_MAX).ok()?;
+    Version::of_program(&String::from_utf8_lossy(&output))
+}
+
+/// A program that runs without the daemon's configuration in its environment, and with root's rights
+/// only where root alone can have put it there.
+fn as_owner(program: &Path) -> std::io::Result<Command> {
+    let mut command = Command::new(program);
+    let owned = geteuid().is_root() && !is_roots(program, false);
+    let account = match std::fs::metadata(program)?.uid() {
+        _ if !owned => Ok(None),
+        0 => Account::by_name("postgres").map(Some),
+        uid => Account::by_uid(uid).map(Some),
+    };
+    let account = account.map_err(std::io::Error::other)?;
+    clean_environment(&mut command, account.as_ref());
+    if let Some(account) = account {
+        // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
+        unsafe { command.pre_exec(move || account.assume()) };
+    }
+    Ok(command)
+}
+
+/// Standard output of a program that prints little; one that runs for longer than `at_most` is killed.
+fn answer_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8>> {
+    let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let (mut child, begun) = (command.spawn()?, Instant::now());
+    while child.try_wait()?.is_none() {
+        if begun.elapsed() > at_most {
+            child.kill()?;
+            child.wait()?;
+            return Err(std::io::ErrorKind::TimedOut.into());
+        }
+        std::thread::sleep(STEP);
+    }
+    Ok(child.wait_with_output()?.stdout)
+}
+
+fn candidates() -> Vec<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut dirs: Vec<PathBuf> = std::env::split_paths(&path).collect();
+    dirs.extend(USUAL.iter().flat_map(|pattern| expand(pattern)));
+    dirs
+}
+
+/// Directories that fit a pattern with one `*`.
+fn expand(pattern: &str) -> Vec<PathBuf> {
+    let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
+    let (parent, prefix) = before.rsplit_once('/').unwrap_or(("", before));
+    let Ok(entries) = std::fs::read_dir(parent) else { return Vec::new() };
+    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let fitting = names.filter(|name| name.starts_with(prefix));
+    fitting.map(|name| PathBuf::from(format!("{parent}/{name}{after}"))).collect()
+}
+
+/// The major version of a data directory, from its PG_VERSION. PostgreSQL's account may have put anything in its place.
+pub fn data_version(dir: &Path) -> Option<Version> {
+    let text = Files::of(None).read(&dir.join("PG_VERSION")).ok().flatten();
+    text.and_then(|text| Version::parse(&text))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::postgres::testing::install;
+    use surus_pure::config::load;
+
+    /// A new node has no data yet; its leader's version counts.
+    #[test]
+    fn of_several_versions_the_newest_that_fits_is_taken() {
+        let chosen = |wanted| {
+            let found = [(150_017, "/a"), (150_018, "/b"), (180_001, "/c"), (150_018, "/d")];
+            let found = found.map(|(version, dir)| (Version(version), PathBuf::from(dir)));
+            newest(found.into_iter(), wanted)
+        };
+        assert_eq!(chosen(None), Some("/c".into()));
+        assert_eq!((chosen(Some(15)), chosen(Some(16))), (Some("/b".into()), None));
+    }
+
+    /// Spec: PR-8.
+    #[test]
+    fn programs_are_looked_for_by_their_names_here() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in PROGRAMS.map(|name| if name == "pg_ctl" { "pg_ctl17" } else { name }) {
+            install(dir.path(), name, "true");
+        }
+        let lacks = |more: &str| {
+            let text = format!(
+                "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /r, self_addr: 'h:2'}}\n\
+                 postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
+                 replication: {{username: b}}}}{more}}}\n"
+            );
+            let config = load("f".as_ref(), &text, &BTreeMap::new()).expect("a good file");
+            let postgresql = config.postgresql.expect("the section");
+            missing_programs(&postgresql, &dir.path().join("bin")).join(" ")
+        };
+        assert_eq!(lacks(""), "pg_ctl");
+        assert_eq!(lacks(", bin_name: {pg_ctl: pg_ctl17}"), "");
+    }
+
+    /// A daemon starts, and `surus validate` ends, although its disk hangs.
+    #[test]
+    fn a_program_that_does_not_answer_is_not_waited_for() {
+        let answer = answer_of(Command::new("sleep").arg("5"), Duration::from_millis(20));
+        assert!(answer.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut));
+    }
+
+    /// It is read before the daemon begins, and by `surus validate`.
+    /// Spec: SEC-1.
+    #[test]
+    fn a_pipe_in_the_place_of_the_version_is_not_waited_for() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let place = dir.path().join("PG_VERSION");
+        let made = Command::new("mkfifo").arg(&place).status();
+        assert!(made.expect("it runs").success());
+        assert_eq!(data_version(dir.path()), None);
+        std::fs::remove_file(&place).expect("removed");
+        std::fs::write(&place, "16\n").expect("written");
+        assert_eq!(data_version(dir.path()).map(Version::major), Some(16));
+    }
+}

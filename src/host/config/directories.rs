@@ -1,0 +1,247 @@
+//! Directories outside the data directory that PostgreSQL and its tools write to: created where
+//! they are missing, and reported at the start where that fails.
+use std::collections::BTreeSet;
+use std::fs::Permissions;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::process::backends::real_path;
+use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective, overlap};
+use surus_pure::postgres::settings::directories;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+const PGPASS: &str = "postgresql.pgpass";
+const CONFIG_DIR: &str = "postgresql.config_dir";
+
+/// Creates missing directories; returns the dynamic configuration of the file's `bootstrap`
+/// section.
+///
+/// # Errors
+/// A directory cannot be created, or not be written by PostgreSQL's account; the sentence names its
+/// key.
+pub async fn make(server: Option<&Server>, config: &Config) -> Result<Dynamic, Problem> {
+    let first = Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs));
+    if let Some((server, postgresql)) = server.zip(config.postgresql.as_ref()) {
+        make_all(server, postgresql, &effective(postgresql, &first)).await?;
+    }
+    Ok(first)
+}
+
+async fn make_all(
+    server: &Server,
+    config: &Postgresql,
+    settings: &PostgresSettings,
+) -> Result<(), Problem> {
+    let roles = [Role::Primary, Role::Replica, Role::StandbyLeader];
+    let in_roles = roles.map(|role| wanted(config, &settings.clone().in_role(role)));
+    let all: BTreeSet<_> = in_roles.into_iter().flatten().collect();
+    for (key, dir) in all {
+        let (owner, place) = (server.run_as.clone(), dir.clone());
+        let made = blocking(move || Files::of(owner.as_ref()).make_dir(&place)).await?;
+        let shown = dir.display();
+        made.context(format_args!("{key}: {shown} cannot be made"))?;
+        // As root it is Surus that writes these files, and the others only read them.
+        let fits = match key {
+            PGPASS | CONFIG_DIR if server.run_as.is_some() => server.may(&dir, "-x").await,
+            _ => server.may_write(&dir).await,
+        };
+        if !fits {
+            return Err(problem!(
+                "{key}: {shown} is no directory that PostgreSQL's account may use: give it the \
+                 right to, or name another"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a data directory that holds `raft.data_dir`, or lies in a part of it, with all links followed: by its paths
+/// alone the file is in order.
+///
+/// # Errors
+/// They overlap.
+pub fn refuse_overlap(data_dir: &Path, state_dir: &Path) -> Result<(), Problem> {
+    let real = |dir: &Path| real_path(dir).unwrap_or_else(|_| dir.to_owned());
+    match overlap(&real(data_dir), &real(state_dir)) {
+        Some(what) => Err(problem!("{} {what}", data_dir.display())),
+        None => Ok(()),
+    }
+}
+
+/// Creates the directory of the notes about PostgreSQL, owned by the daemon's account where other
+/// accounts cannot change the path to it. One that an older version gave to PostgreSQL's account is
+/// taken back, without links and directories in it.
+///
+/// # Errors
+/// It cannot be made, or holds what Surus did not put there.
+pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
+    let files = Files::of(account);
+    if let Err(error) = files.at(dir, || std::fs::create_dir_all(dir)) {
+        let Some(account) = account else { return Err(error) };
+        make_for(dir, account).map_err(|_| error)?;
+    }
+    let meta = files.at(dir, || std::fs::symlink_metadata(dir))?;
+    let Some(account) = account else { return Ok(()) };
+    if !files.may_give_away(dir) {
+        tracing::warn!(
+            dir = %dir.display(),
+            "raft.data_dir: other accounts than root can change this directory: keep it where only \
+             root can, as the daemon runs as root"
+        );
+        return Ok(());
+    }
+    if meta.uid() != account.uid {
+        return Ok(());
+    }
+    refuse_others(dir)?;
+    lchown(dir, Some(0), Some(0))?;
+    std::fs::set_permissions(dir, Permissions::from_mode(0o755))?;
+    std::fs::read_dir(dir)?.try_for_each(|entry| take_back(&entry?.path()))
+}
+
+/// Creates the directory for PostgreSQL's account, which may not write to `raft.data_dir` itself.
+/// Used where other accounts can change the path to `raft.data_dir`, so that root's rights are used
+/// on the opened parent only.
+fn make_for(dir: &Path, account: &Account) -> std::io::Result<()> {
+    use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chownat, fstat, mkdirat, open};
+    let refused = || std::io::Error::from(std::io::ErrorKind::PermissionDenied);
+    let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else { return Err(refused()) };
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let parent = open(parent, flags, Mode::empty())?;
+    let meta = fstat(&parent)?;
+    if meta.st_uid != 0 || meta.st_mode & 0o022 != 0 {
+        return Err(refused());
+    }
+    mkdirat(&parent, name, Mode::from_raw_mode(0o755))?;
+    let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
+    Ok(chownat(&parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+/// Refuses a directory in which one with content is not ours: it may be a cluster's, and root would remove it whole
+/// (promise P4).
+fn refuse_others(dir: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        // Settings are tried in one of ours.
+        let is_other = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
+        if is_other && std::fs::read_dir(&path)?.next().is_some() {
+            let what = "is none of Surus's files: move it away, or name another raft.data_dir";
+            return Err(std::io::Error::other(format!("{} {what}", path.display())));
+        }
+    }
+    Ok(())
+}
+
+fn take_back(path: &Path) -> std::io::Result<()> {
+    let meta = std::fs::symlink_metadata(path)?;
+    if meta.is_dir() {
+        return std::fs::remove_dir_all(path);
+    }
+    if !meta.is_file() || meta.nlink() > 1 {
+        tracing::warn!(path = %path.display(), "removed: PostgreSQL's account had put a link here");
+        return std::fs::remove_file(path);
+    }
+    lchown(path, Some(0), Some(0))
+}
+
+/// Directories by their configuration keys; those in the data directory are left out, which has its
+/// own rules.
+fn wanted(config: &Postgresql, settings: &PostgresSettings) -> Vec<(&'static str, PathBuf)> {
+    let outside = |dir: &PathBuf| dir.is_absolute() && !dir.starts_with(&config.data_dir);
+    let parameter = |name: &str| settings.parameter(name).and_then(|v| v.as_str());
+    let list = |name: &str| -> Vec<PathBuf> {
+        directories(parameter(name).unwrap_or_default()).map(Path::to_path_buf).collect()
+    };
+    let sockets = list("unix_socket_directories").into_iter();
+    let statistics = list("stats_temp_directory").into_iter();
+    let users = [&config.superuser, &config.replication].into_iter().chain(&config.rewind);
+    let has_passwords = users.into_iter().any(|user| user.password.is_some());
+    let passwords = config.pgpass.parent().filter(|_| has_passwords).map(Path::to_path_buf);
+    passwords
+        .into_iter()
+        .map(|dir| (PGPASS, dir))
+        .chain(config.config_dir.clone().map(|dir| (CONFIG_DIR, dir)))
+        .chain(sockets.map(|dir| ("postgresql.parameters.unix_socket_directories", dir)))
+        .chain(statistics.map(|dir| ("postgresql.parameters.stats_temp_directory", dir)))
+        .filter(|(_, dir)| outside(dir))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::fs;
+
+    use super::*;
+    use surus_pure::config::load;
+
+    /// A node has any of them one day, and PostgreSQL does not start without its directories.
+    #[tokio::test]
+    async fn the_directories_of_every_role_are_made() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\
+            raft: {data_dir: DIR/state, self_addr: '127.0.0.1:2380'}\n\
+            postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
+            authentication: {superuser: {username: boss}, replication: {username: rep}}\n  \
+            parameters_primary: {unix_socket_directories: DIR/one}\n  \
+            parameters_replica: {unix_socket_directories: DIR/two}\n  \
+            parameters_standby_leader: {unix_socket_directories: DIR/three}\n";
+        let text = text.replace("DIR", &dir.path().display().to_string());
+        let config = load(Path::new("surus.yml"), &text, &BTreeMap::new()).expect("a good file");
+        make(Some(&Server::example(dir.path())), &config).await.expect("made");
+        let made = ["one", "two", "three"].map(|name| dir.path().join(name).is_dir());
+        assert_eq!(made, [true; 3]);
+    }
+
+    /// `raft.data_dir` may be the directory above it, or a link lead there. Promise P4.
+    #[test]
+    fn a_cluster_in_the_place_of_our_own_directory_is_left_alone() {
+        let account = Account::by_name("nobody").ok();
+        let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
+            return eprintln!("SKIPPED: only root gives files to another account");
+        };
+        for held in ["base/1", "15/main"] {
+            let home = tempfile::tempdir().expect("a directory");
+            let own = home.path().join("postgresql");
+            let held = own.join(held);
+            fs::create_dir_all(&held).expect("mkdir");
+            account.own(&own).expect("chown");
+            let refused = make_own(&own, Some(&account)).expect_err("it is not ours");
+            assert!(refused.to_string().contains("move it away"), "{refused}");
+            let owner = fs::metadata(&own).expect("there").uid();
+            assert_eq!((held.exists(), owner), (true, account.uid));
+        }
+    }
+
+    /// PostgreSQL's account may have put links there: root would give itself what they lead to.
+    #[test]
+    fn what_was_given_away_is_taken_back_without_links() {
+        let account = Account::by_name("nobody").ok();
+        let Some(account) = account.filter(|_| rustix::process::geteuid().is_root()) else {
+            return eprintln!("SKIPPED: only root gives files to another account");
+        };
+        let home = tempfile::tempdir().expect("a directory");
+        let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
+        fs::create_dir_all(own.join("directory")).expect("mkdir");
+        let note = own.join("note");
+        for file in [&note, &theirs] {
+            fs::write(file, "").expect("written");
+        }
+        fs::hard_link(&theirs, own.join("hard")).expect("a link");
+        std::os::unix::fs::symlink(&theirs, own.join("soft")).expect("a link");
+        for path in [&own, &note, &theirs] {
+            account.own(path).expect("chown");
+        }
+        make_own(&own, Some(&account)).expect("taken back");
+        let left: Vec<_> =
+            fs::read_dir(&own).expect("there").flatten().map(|it| it.path()).collect();
+        assert_eq!(left, std::slice::from_ref(&note));
+        let owner = |path: &Path| fs::metadata(path).expect("there").uid();
+        assert_eq!([&own, &note, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
+    }
+}

@@ -1,0 +1,229 @@
+//! Conditions on this host that contradict the configuration: missing programs, other data, ports in use.
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::{Access, access};
+use rustls::pki_types::UnixTime;
+
+use super::{parts, settings};
+use crate::config::bin_dir::{
+    data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
+    version_of,
+};
+use crate::config::directories::refuse_overlap;
+use crate::os::fs::is_not_data;
+use crate::os::listen;
+use crate::peer::{Flaw, Pki};
+use surus_pure::config::faults::Place;
+use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
+use surus_pure::problem::Problem;
+
+/// Collects faults, each with the place of its key in the files that `config` came from.
+struct Host {
+    parts: Vec<(String, String)>,
+    source: Arc<str>,
+    faults: Vec<Fault>,
+}
+
+impl Host {
+    fn new(config: &Config) -> Host {
+        Host {
+            parts: parts(&config.path).unwrap_or_default(),
+            source: Arc::from(config.path.display().to_string()),
+            faults: Vec::new(),
+        }
+    }
+
+    fn place(&self, key: &str) -> Place {
+        let nowhere = Place { source: self.source.clone(), line: None };
+        find_place(&self.parts, key).unwrap_or(nowhere)
+    }
+
+    fn fault(&mut self, key: &str, message: String) {
+        self.faults.push(Fault::new(&self.place(key), key, message));
+    }
+}
+
+/// Finds conditions on this host, except ports in use, that would keep `config` from working.
+pub fn check_host(config: &Config) -> Vec<Fault> {
+    let mut host = Host::new(config);
+    check_creatable(&mut host, "raft.data_dir", &config.raft.data_dir);
+    if let Some(dir) = &config.log.dir {
+        check_creatable(&mut host, "log.dir", dir);
+    }
+    host.faults.extend(raft_pki(config).err());
+    if let Some(postgresql) = &config.postgresql {
+        check_programs(&mut host, postgresql);
+        if let Ok(dir) = find_bin_dir(postgresql)
+            && let Some((key, reason)) = unknown_security_setting(postgresql, &dir)
+        {
+            host.fault(&key, reason);
+        }
+        check_data_dir(&mut host, postgresql);
+        if let Err(problem) = refuse_overlap(&postgresql.data_dir, &config.raft.data_dir) {
+            host.fault("postgresql.data_dir", problem.into());
+        }
+        check_pgpass(&mut host, postgresql);
+        if let Some(dir) = &postgresql.config_dir {
+            check_creatable(&mut host, "postgresql.config_dir", dir);
+        }
+        if let Some(file) = postgresql.custom_conf.as_ref().filter(|file| file.is_absolute()) {
+            check_file(&mut host, "postgresql.custom_conf", file);
+        }
+    }
+    host.faults
+}
+
+/// Finds the settings and rules that the PostgreSQL on this host refuses.
+///
+/// # Errors
+/// The check could not be run.
+pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
+    let mut host = Host::new(config);
+    for (key, reason) in settings::refused(config)? {
+        host.fault(&key, reason);
+    }
+    Ok(host.faults)
+}
+
+/// The certificates between nodes, by the files that `raft.tls` names, as they are now.
+///
+/// # Errors
+/// They cannot be used, or the node's own does not count at this time.
+pub fn raft_pki(config: &Config) -> Result<Pki, Fault> {
+    let (pki, in_time) = read_pki(config)?;
+    in_time.map(|()| pki)
+}
+
+/// As [`raft_pki`]. A node whose certificate has ended runs all the same: others may not need one, and its PostgreSQL
+/// is of more use with its daemon than without.
+///
+/// # Errors
+/// The files cannot be used.
+pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
+    let (pki, in_time) = read_pki(config)?;
+    in_time.unwrap_or_else(|fault| tracing::error!(%fault, "the certificate between nodes"));
+    Ok(pki)
+}
+
+/// The certificates, and whether the node's own counts at this time.
+fn read_pki(config: &Config) -> Result<(Pki, Result<(), Fault>), Fault> {
+    // The sentence names its key.
+    let fault = |key: &str, why: Problem| Fault::new(&Host::new(config).place(key), "", why);
+    let pki = Pki::of(config).map_err(|Flaw { key, problem }| fault(key, problem))?;
+    let in_time = pki.check_time(UnixTime::now());
+    Ok((pki, in_time.map_err(|why| fault("raft.tls.certfile", why))))
+}
+
+/// Finds configured ports that are in use, and addresses that are not this host's.
+pub fn check_ports(config: &Config) -> Vec<Fault> {
+    let mut host = Host::new(config);
+    check_port(&mut host, "restapi.listen", &config.restapi.listen);
+    check_port(&mut host, "raft.bind_addr", &config.raft.bind_addr);
+    if let Some(postgresql) = &config.postgresql {
+        for address in postgresql.listen_addresses.split(',').filter(|host| !host.is_empty()) {
+            let address = HostPort { host: address.to_string(), port: postgresql.port };
+            check_port(&mut host, "postgresql.listen", &address);
+        }
+    }
+    host.faults
+}
+
+fn check_port(host: &mut Host, key: &str, address: &HostPort) {
+    let Err(error) = listen::open(address) else { return };
+    let message = match error.kind() {
+        io::ErrorKind::AddrInUse => format!(
+            "port {} is in use: by this node itself if it runs (then `surus validate -i` leaves the ports out), else \
+             stop what listens there, or choose another",
+            address.port
+        ),
+        io::ErrorKind::AddrNotAvailable => {
+            format!("`{}` is not an address of this host; give one that is", address.host)
+        }
+        _ => format!("cannot listen on {address} ({error}); give an address of this host"),
+    };
+    host.fault(key, message);
+}
+
+/// Checks that a directory, or its nearest existing ancestor, is writable.
+fn check_creatable(host: &mut Host, key: &str, dir: &Path) {
+    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let shown = existing.display();
+    if !existing.is_dir() {
+        host.fault(key, format!("`{shown}` is not a directory; move it away or choose another"));
+    } else if access(existing, Access::WRITE_OK | Access::EXEC_OK).is_err() {
+        host.fault(key, format!("`{shown}` may not be written; give Surus's user the right to"));
+    }
+}
+
+fn check_file(host: &mut Host, key: &str, file: &Path) {
+    if !file.is_file() {
+        host.fault(key, format!("there is no file `{}`; create it first", file.display()));
+    }
+}
+
+fn check_pgpass(host: &mut Host, postgresql: &Postgresql) {
+    let pgpass = &postgresql.pgpass;
+    if pgpass.is_dir() {
+        let message = "is a directory, but must be a file that Surus may write; name another";
+        host.fault("postgresql.pgpass", format!("`{}` {message}", pgpass.display()));
+    } else if let Some(parent) = pgpass.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        check_creatable(host, "postgresql.pgpass", parent);
+    }
+}
+
+fn check_programs(host: &mut Host, postgresql: &Postgresql) {
+    match &postgresql.bin_dir {
+        Some(dir) => {
+            for program in missing_programs(postgresql, dir) {
+                let shown = dir.display();
+                let message = format!("`{shown}` has no program `{program}`; install it there");
+                host.fault("postgresql.bin_dir", message);
+            }
+        }
+        None => {
+            if let Err(problem) = find_bin_dir(postgresql) {
+                host.fault("postgresql.bin_dir", problem.into());
+            }
+        }
+    }
+}
+
+/// Checks that a data directory is absent, empty, or complete and of the programs' version.
+fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
+    let key = "postgresql.data_dir";
+    let dir = &postgresql.data_dir;
+    let shown = dir.display();
+    if !dir.is_dir() || is_empty(dir) {
+        check_creatable(host, key, dir);
+        return;
+    }
+    let Some(major) = data_version(dir) else {
+        let message = format!(
+            "`{shown}` is not empty and has no PG_VERSION; empty it or name a data directory"
+        );
+        return host.fault(key, message);
+    };
+    if !dir.join("pg_wal").is_dir() && !dir.join("pg_xlog").is_dir() {
+        host.fault(key, format!("`{shown}` has no pg_wal; it is not a whole data directory"));
+    }
+    let server = postgresql.bin_names.of("postgres");
+    let programs = select_bin_dir(postgresql).ok().and_then(|dir| version_of(&dir.join(server)));
+    if let Some(programs) = programs.filter(|version| version.major() != major.major()) {
+        host.fault(
+            key,
+            format!(
+                "`{shown}` is of version {}, but the programs are {programs}; set bin_dir to \
+                     those of version {}",
+                major.major(),
+                major.major()
+            ),
+        );
+    }
+}
+
+/// True for a directory with only dot files and `lost+found`.
+fn is_empty(dir: &Path) -> bool {
+    std::fs::read_dir(dir).is_ok_and(|all| all.flatten().all(|entry| is_not_data(&entry.path())))
+}

@@ -1,0 +1,69 @@
+//! Another key for this node, without a restart (SEC-15): written down, proved on every connection
+//! that stands, then named in the log.
+//!
+//! The old ones are proved as well: a member that was away while the key changed knows no other.
+//! Alone they open nothing, as soon as the log names the new one.
+use std::iter;
+
+use actix::prelude::*;
+use tokio::sync::oneshot;
+
+use super::{Consensus, KEYS_WRITTEN};
+use crate::peer::{KEYS_MAX, OwnKeys};
+use crate::storage::raft_log::{LogWrite, PrivateKey};
+use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Draws another key; answered with it when it is on the disk. The log names it soon after.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Rekey(pub oneshot::Sender<Result<NodeKey, Problem>>);
+
+impl Handler<Rekey> for Consensus {
+    type Result = ();
+    fn handle(&mut self, Rekey(reply): Rekey, _: &mut Self::Context) {
+        match self.next_keys() {
+            Ok(keys) => {
+                let write = LogWrite { keys: Some(keys.clone()), ..LogWrite::default() };
+                self.writer.submit(KEYS_WRITTEN, write);
+                self.keyring.next = Some((keys, reply));
+            }
+            Err(why) => drop(reply.send(Err(why))),
+        }
+    }
+}
+
+impl Consensus {
+    fn next_keys(&self) -> Result<Vec<PrivateKey>, Problem> {
+        if self.keyring.next.is_some() {
+            return Err("the key of this node is being changed already".into());
+        }
+        if !self.core.cluster().has_keys() {
+            return Err("the log names no keys yet: it does ten minutes after every member was \
+                        upgraded to 0.2.0 or later"
+                .into());
+        }
+        let present = OwnKeys::new(&self.keyring.keys)?.present();
+        if self.core.cluster().members.get(&self.core.id()).and_then(|own| own.key) != present {
+            // The others know this node by an older one, which must not be dropped.
+            return Err(
+                "the log does not name the present key yet: wait until a majority answers".into()
+            );
+        }
+        let new = PrivateKey::draw().context("no key can be drawn")?;
+        Ok(iter::once(new).chain(self.keyring.keys.iter().cloned()).take(KEYS_MAX).collect())
+    }
+
+    /// The next keys are on the disk, and count from now on.
+    pub(crate) fn keys_written(&mut self) {
+        let Some((keys, reply)) = self.keyring.next.take() else { return };
+        let used = OwnKeys::new(&keys).and_then(|own| {
+            let present = own.present().ok_or("there is no key")?;
+            self.peers.set_keys(own);
+            self.core.set_key(present);
+            self.keyring.keys = keys;
+            Ok(present)
+        });
+        reply.send(used).ok();
+    }
+}

@@ -1,0 +1,233 @@
+//! Start of the consensus on a thread of its own, from the content of the log.
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::keyring::Keyring;
+use super::state_dir_advice;
+use super::{Consensus, Disk, KEEP_NUMBERS, PeerHeard, Word, Written, keep_ticking};
+use crate::config::local_member::member_of;
+use crate::config::raft_pki_at_start;
+use crate::guard::deadline::SharedDeadline;
+use crate::os::clock;
+use crate::os::rng::random_id;
+use crate::os::ticker::Ticker;
+use crate::peer::{Access, Hello, OwnKeys, PeerEvent, Peers};
+use crate::storage::load::{founding_record_of, restored};
+use crate::storage::raft_log::{
+    Identity, Loaded, LogStore, LogWrite, LogWriter, PrivateKey, SledLog,
+};
+use surus_pure::cluster::state::Member;
+use surus_pure::config::{Config, Dynamic, JoinToken};
+use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::io::Options;
+use surus_pure::consensus::message::HeardOf;
+use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::view::View;
+
+/// Results of durable writes, by the number of the write.
+type WriteResults = mpsc::UnboundedReceiver<(u64, io::Result<Duration>)>;
+
+/// The parts that the consensus is built from.
+pub struct Parts {
+    /// Raft id of this node, drawn once for each state directory.
+    pub id: u64,
+    /// The configuration file, as read at the start.
+    pub config: Arc<Config>,
+    /// The open store of the Raft log.
+    pub log: SledLog,
+    /// Content of `log` when it was opened.
+    pub loaded: Loaded,
+    /// Channel of the published view.
+    pub view: watch::Sender<Arc<View>>,
+    /// Channel of the requests to the node.
+    pub words: mpsc::UnboundedSender<Word>,
+    /// Deadline of the lease, shared with the node.
+    pub deadline: SharedDeadline,
+}
+
+#[cfg(test)]
+impl Parts {
+    /// Those of a node whose log lies in this directory; what it publishes has no reader.
+    pub fn made_up(id: u64, config: Config, place: &std::path::Path) -> Parts {
+        let (log, loaded) = SledLog::open(place).expect("it opens");
+        let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
+        let (config, deadline) = (Arc::new(config), SharedDeadline::default());
+        Parts { id, config, log, loaded, view, words, deadline }
+    }
+}
+
+/// Starts the consensus; returns when it listens for its peers.
+///
+/// # Errors
+/// The log is inconsistent or cannot be written, an address cannot be listened on, or a thread or
+/// timer cannot be had.
+pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
+    let arbiter = Arbiter::new();
+    let (sender, receiver) = oneshot::channel();
+    arbiter.spawn(async move {
+        sender.send(build(parts).await).ok();
+    });
+    receiver.await.map_err(|_| String::from("the consensus thread ended"))?
+}
+
+async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
+    let config = parts.config.clone();
+    let pki = raft_pki_at_start(&config).map_err(|fault| fault.to_string())?;
+    let lost = |error: Problem| format!("{error}; {}", state_dir_advice::advice(&config));
+    let record = founding_record_of(&parts.loaded).map_err(lost)?;
+    let keyring = Keyring::new(identify(&mut parts, &record).context("raft.data_dir")?);
+    let keys = OwnKeys::new(&keyring.keys)?;
+    let member = Member { key: keys.present(), ..member_of(&config) };
+    let scope = config.whole_scope();
+    let access = Access::of(&config, record.cluster_id.is_some())?;
+    let record = aware_of_cluster(record, access.token(), &scope);
+    let hello = hello(&scope, &parts, &member, &record);
+    let options = options(&parts, member, record, access.token())?;
+    let core = surus_pure::consensus::Consensus::new(options);
+    let (peers, events) = Peers::spawn(&config.raft.bind_addr, hello.clone(), access)
+        .await
+        .map_err(|error| error.to_string())?;
+    peers.set_keys(keys);
+    peers.set_pki(pki);
+    peers.set_known_keys(core.known_keys().clone());
+    let (writer, written, kept) = writer(parts.log)?;
+    let actor = Consensus {
+        core,
+        peers,
+        writer,
+        kept,
+        hello,
+        view: parts.view,
+        deadline: parts.deadline,
+        words: parts.words,
+        receipts: Default::default(),
+        next_ticket: random_id(),
+        keeps: 0,
+        keyring,
+        connected: Default::default(),
+        disk: Disk::default(),
+        wall_due: 0,
+        complaints: Default::default(),
+        over_rest: Default::default(),
+    };
+    let ticker = Ticker::new(Duration::from_millis(actor.core.tick_every()))
+        .context("no timer for the consensus")?;
+    let address = actor.start();
+    actix::spawn(keep_ticking(address.clone().recipient(), ticker));
+    feed(&address, events, written);
+    Ok(address)
+}
+
+/// The node's keys. Its Raft id and its key are written at the first start; a node of before keys
+/// gets one beside its id.
+fn identify(parts: &mut Parts, record: &FoundingRecord) -> io::Result<Vec<PrivateKey>> {
+    let Loaded { identity, keys, .. } = &parts.loaded;
+    if identity.is_some() && !keys.is_empty() {
+        return Ok(keys.clone());
+    }
+    let keys = vec![PrivateKey::draw()?];
+    let cluster_epoch = record.cluster_epoch;
+    let first = Identity { raft_id: parts.id, cluster_epoch, ..Identity::default() };
+    let identity = identity.is_none().then_some(first);
+    parts.log.write(LogWrite { identity, keys: Some(keys.clone()), ..LogWrite::default() })?;
+    Ok(keys)
+}
+
+/// A node with a token is to join the cluster that issued it, and never founds another one.
+fn aware_of_cluster(
+    record: FoundingRecord,
+    token: Option<&JoinToken>,
+    scope: &str,
+) -> FoundingRecord {
+    let issuer = token.and_then(|token| token.addrs.first()).map(|addr| HeardOf {
+        cluster_id: scope.to_owned(),
+        name: String::from("the issuer of raft.token"),
+        addr: addr.to_string(),
+    });
+    FoundingRecord { heard_of: record.heard_of.or(issuer), ..record }
+}
+
+/// The first greeting for peers.
+fn hello(scope: &str, parts: &Parts, member: &Member, record: &FoundingRecord) -> Hello {
+    let mut hello = Hello::new(scope, parts.id, &parts.config.name, &member.raft_addr);
+    hello.cluster_id = record.cluster_id.clone();
+    hello.cluster_epoch = record.cluster_epoch;
+    hello.voucher = parts.loaded.identity.as_ref().and_then(|own| own.voucher.clone());
+    hello.state = json!({
+        "cluster_id": record.cluster_id, "cluster_epoch": record.cluster_epoch,
+        "voted_for": record.voted_for, "heard_of": record.heard_of,
+    });
+    hello
+}
+
+/// What the value that decides begins with: the settings of the file, and the log as it was written last.
+fn options(
+    parts: &Parts,
+    member: Member,
+    founding_record: FoundingRecord,
+    token: Option<&JoinToken>,
+) -> Result<Options, Problem> {
+    let config = &parts.config;
+    let lost = |error: Problem| format!("{error}; {}", state_dir_advice::advice(config));
+    let issuers = token.into_iter().flat_map(|token| &token.addrs);
+    let partners = config.raft.partner_addrs.iter().chain(issuers);
+    let founded = founding_record.cluster_id.as_ref();
+    let log = founded.map(|_| restored(&parts.loaded).map_err(lost)).transpose()?;
+    Ok(Options {
+        id: parts.id,
+        member,
+        partners: partners.map(ToString::to_string).collect(),
+        voters_max: config.raft.voters_max.max(1),
+        ttl_ms: Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs)).ttl_ms,
+        seed: random_id(),
+        log,
+        founding_record,
+        now: clock::now(),
+    })
+}
+
+/// Starts the log's thread. Results for founding records come on a channel of their own, which is
+/// waited for.
+fn writer(
+    log: SledLog,
+) -> Result<(LogWriter, WriteResults, std::sync::mpsc::Receiver<io::Result<Duration>>), Problem> {
+    let (written_in, written) = mpsc::unbounded_channel();
+    let (kept_in, kept) = std::sync::mpsc::channel();
+    let writer = LogWriter::start(log, move |number, result| {
+        if number > KEEP_NUMBERS {
+            kept_in.send(result).ok();
+        } else {
+            written_in.send((number, result)).ok();
+        }
+    })
+    .context("the log's thread could not be started")?;
+    Ok((writer, written, kept))
+}
+
+/// Passes events of the peers and results of the log's thread on to the consensus.
+fn feed(
+    consensus: &Addr<Consensus>,
+    mut events: mpsc::Receiver<PeerEvent>,
+    mut written: WriteResults,
+) {
+    let of_peers = consensus.clone();
+    actix::spawn(async move {
+        while let Some(event) = events.recv().await {
+            of_peers.do_send(PeerHeard(event));
+        }
+    });
+    let of_disk = consensus.clone();
+    actix::spawn(async move {
+        while let Some((number, result)) = written.recv().await {
+            of_disk.do_send(Written(number, result));
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests;

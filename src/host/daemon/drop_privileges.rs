@@ -1,0 +1,337 @@
+//! A daemon that was started as root goes on as the account to which `raft.data_dir` belongs, if that is PostgreSQL's
+//! (SEC-30).
+//!
+//! The owner of the state directory decides: root's files in it would keep that account out at the next start. The
+//! program begins anew in the same process, so that nothing is left of root's rights, and nothing else differs from a
+//! start by the account itself. Whether the account can do what the file asks for, `surus validate` finds out as that
+//! account.
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use rustix::process::{
+    Resource, Rlimit, getrlimit, parent_process_death_signal, set_parent_process_death_signal,
+    setrlimit,
+};
+
+use crate::config::load_file;
+use crate::guard::orphans::{end_strays, is_called_guard};
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use surus_pure::config::Config;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// What the guard needs of limits, as in docs/surus.service: bytes that it locks in memory, and 20 less its nice value.
+const GUARD_LIMITS: [(Resource, u64); 2] = [(Resource::Memlock, 64 << 20), (Resource::Nice, 40)];
+/// How seldom the kernel kills the daemon and its guard for memory.
+const OOM_SCORE: &str = "-900";
+/// The first port that others than root may listen on.
+const FREE_PORTS_FROM: u16 = 1024;
+
+/// Returns where the daemon stays what it is. Call it while there is one thread.
+///
+/// # Errors
+/// Root's rights are gone, and the program could not begin anew.
+pub fn leave_root(path: &Path) -> Result<(), Problem> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    // The faults of a file are told later.
+    let Ok(config) = load_file(path) else { return Ok(()) };
+    let Some(account) = owner(&config) else { return Ok(()) };
+    let obstacle = match has_guard(Files::of(Some(&account)), &config.raft.data_dir, account.uid) {
+        true => None,
+        false => obstacle(&config, path, &account),
+    };
+    match obstacle {
+        None => begin_anew(&account),
+        Some(why) => {
+            let name = &account.name;
+            eprintln!("the daemon stays root, although raft.data_dir belongs to {name}: {why}");
+            Ok(())
+        }
+    }
+}
+
+/// The account that has `raft.data_dir` and runs PostgreSQL; `None`: the directory is root's, or another's.
+fn owner(config: &Config) -> Option<Account> {
+    let uid = fs::metadata(&config.raft.data_dir).ok()?.uid();
+    let account = Account::by_uid(uid).ok().filter(|_| uid != 0)?;
+    let runs_postgres = match &config.postgresql {
+        Some(own) => Account::for_data_dir(&own.data_dir).ok()??.uid == uid,
+        None => true,
+    };
+    runs_postgres.then_some(account)
+}
+
+/// True while the guard lives that a daemon of this account has left beside PostgreSQL. Root would not take it for its
+/// own, and it stops PostgreSQL at its deadline: there is no time for a look at the file either.
+fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
+    let note = files.read(&state.join("guard.pid")).ok().flatten().unwrap_or_default();
+    let noted = note.lines().next().and_then(|pid| pid.parse::<i32>().ok());
+    let runs_as = |pid: i32| fs::metadata(format!("/proc/{pid}")).map(|meta| meta.uid()).ok();
+    noted.is_some_and(|pid| is_called_guard(pid) && runs_as(pid) == Some(uid))
+}
+
+/// True while a guard lives that a daemon has left as root. The account could neither find nor end it, and once its
+/// deadline has passed it stops each PostgreSQL that is started here. Where nothing is left to guard it is ended.
+fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
+    // Surus 0.1.0 kept the PID file in the subdirectory.
+    let homes = [state.to_owned(), state.join("postgresql")];
+    data_dir.map_or(0, |dir| end_strays(dir, None, None)) == 0
+        && homes.iter().any(|home| has_guard(files, home, 0))
+}
+
+/// The first thing for which the daemon needs root.
+fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
+    let state = &config.raft.data_dir;
+    let files = Files::of(Some(account));
+    let found = files.by_account(|| foreign_file(state, account.uid));
+    if let Some(file) = found.unwrap_or_else(|_| Some(state.clone())) {
+        let (name, state) = (&account.name, state.display());
+        return Some(format!(
+            "{} does not (`chown -R {name} {state}` while it is stopped)",
+            file.display()
+        ));
+    }
+    if has_roots_guard(config.postgresql.as_ref().map(|own| own.data_dir.as_path()), state, files) {
+        let why = "its last guard is root's, and runs: stop the daemon once outside of a pause";
+        return Some(why.to_owned());
+    }
+    let ports = [config.restapi.listen.port, config.raft.bind_addr.port];
+    if let Some(port) = ports.into_iter().find(|port| *port < FREE_PORTS_FROM) {
+        return Some(format!("only root may listen on port {port}"));
+    }
+    if let Some(log) = closed_log(config.log.dir.as_deref(), files) {
+        let (name, log) = (&account.name, log.display());
+        return Some(format!("only root may write to {log} (`chown {name} {log}`)"));
+    }
+    let device = &config.watchdog.device;
+    // A witness opens none.
+    let is_used = config.postgresql.is_some() && config.watchdog.mode != "off" && device.exists();
+    if is_used && !may_write(device, account) {
+        return Some(format!("only root may write to {} (watchdog)", device.display()));
+    }
+    let mut keys = config.restapi.tls.iter().flat_map(|tls| [&tls.certfile, &tls.keyfile]);
+    if let Some(file) = keys.find(|file| files.by_account(|| File::open(file)).is_err()) {
+        return Some(format!("only root may read {}", file.display()));
+    }
+    let is_enough = validates(path, account).unwrap_or(false);
+    let why = || format!("`surus validate` says as {} what is missing", account.name);
+    (!is_enough).then(why)
+}
+
+/// A file below this directory that another account has. PostgreSQL's data may lie there, too: they are its account's in
+/// any case, and many.
+fn foreign_file(dir: &Path, uid: u32) -> io::Result<Option<PathBuf>> {
+    if dir.join("PG_VERSION").exists() {
+        return Ok(None);
+    }
+    for entry in fs::read_dir(dir)? {
+        let (path, meta) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
+        if meta.uid() != uid {
+            return Ok(Some(path));
+        }
+        if meta.is_dir()
+            && let Some(found) = foreign_file(&path, uid)?
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// The log, where an earlier daemon began it as root: the account could not go on with it, and would not start.
+fn closed_log(dir: Option<&Path>, files: Files<'_>) -> Option<PathBuf> {
+    let log = dir?.join("surus.log");
+    let opened = files.by_account(|| File::options().append(true).open(&log));
+    opened.is_err_and(|error| error.kind() != io::ErrorKind::NotFound).then_some(log)
+}
+
+/// By its mode: a watchdog that is opened has begun to run.
+fn may_write(file: &Path, account: &Account) -> bool {
+    let Ok(meta) = fs::metadata(file) else { return false };
+    let bit = match (meta.uid() == account.uid, account.groups.contains(&meta.gid())) {
+        (true, _) => 0o200,
+        (false, true) => 0o020,
+        (false, false) => 0o002,
+    };
+    meta.mode() & bit != 0
+}
+
+/// Runs `surus validate` as the account. The ports may still be those of the node's last daemon.
+fn validates(path: &Path, account: &Account) -> io::Result<bool> {
+    let mut command = program(account);
+    command.args(["validate", "--ignore-listen-port"]);
+    command.args(Some(path).filter(|path| !path.as_os_str().is_empty()));
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let account = account.clone();
+    // SAFETY: only async-signal-safe calls on memory prepared before the fork.
+    unsafe { command.pre_exec(move || account.assume()) };
+    Ok(command.status()?.success())
+}
+
+/// This program with the environment that the account has after a login.
+fn program(account: &Account) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.env("HOME", &account.home).env("USER", &account.name).env("LOGNAME", &account.name);
+    command
+}
+
+fn begin_anew(account: &Account) -> Result<(), Problem> {
+    for (resource, wanted) in GUARD_LIMITS {
+        let least = |limit: Option<u64>| limit.map(|limit| limit.max(wanted));
+        let Rlimit { current, maximum } = getrlimit(resource);
+        setrlimit(resource, Rlimit { current: least(current), maximum: least(maximum) }).ok();
+    }
+    fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
+    let death_signal = parent_process_death_signal().ok().flatten();
+    let begun = account.assume().and_then(|()| {
+        // A change of identity clears it, and the next program keeps it.
+        set_parent_process_death_signal(death_signal)?;
+        let mut words = std::env::args_os();
+        let mut command = program(account);
+        command.arg0(words.next().unwrap_or_default()).args(words);
+        Err(command.exec())
+    });
+    begun.context(format_args!("the daemon cannot go on as {}", account.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::os::unix::fs::{PermissionsExt, chown};
+    use std::process::Child;
+
+    use super::*;
+    use surus_pure::config::load;
+
+    /// Root's files in it kept the service out at its next start.
+    /// Spec: SEC-30.
+    #[test]
+    fn a_state_with_files_of_another_account_is_not_whole() {
+        let place = tempfile::tempdir().expect("a directory");
+        let own = rustix::process::geteuid();
+        let [log, data] = ["log/db", "data"].map(|name| place.path().join(name));
+        [&log, &data].into_iter().try_for_each(fs::create_dir_all).expect("made");
+        let foreign = || foreign_file(place.path(), own.as_raw()).expect("it can be read");
+        assert_eq!(foreign(), None);
+        if own.is_root() {
+            let give = |file: &Path| {
+                fs::write(file, "").and_then(|()| chown(file, Some(65_534), None)).expect("given");
+            };
+            give(&data.join("PG_VERSION"));
+            assert_eq!(foreign(), None, "it is PostgreSQL's");
+            give(&log.join("file"));
+            assert_eq!(foreign(), Some(log.join("file")));
+        }
+    }
+
+    /// The directory may be open to the account, as /var/log/postgresql is: no start succeeded any more (SEC-30).
+    #[test]
+    fn a_log_that_root_has_begun_is_not_the_accounts() {
+        let Ok(account) = Account::by_name("nobody") else { return };
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let place = tempfile::tempdir().expect("a directory");
+        let open = |path: &Path, mode: u32| {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
+        };
+        open(place.path(), 0o777);
+        let log = place.path().join("surus.log");
+        let closed = || closed_log(Some(place.path()), Files::of(Some(&account)));
+        assert_eq!(closed(), None, "there is none yet");
+        fs::write(&log, "").expect("written");
+        open(&log, 0o644);
+        assert_eq!(closed(), Some(log.clone()));
+        account.own(&log).expect("given");
+        assert_eq!(closed(), None);
+    }
+
+    /// A process that is called a guard, with its note. It ends with its input.
+    fn guard_in(place: &Path) -> Child {
+        fs::write(place.join("guard"), "echo; read line").expect("written");
+        let mut guard = Command::new("sh");
+        guard.arg("guard").current_dir(place).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut guard = guard.spawn().expect("it runs");
+        // Until it says something the kernel may show other words.
+        guard.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
+        let note = format!("{}\nits start\n", guard.id());
+        fs::write(place.join("guard.pid"), note).expect("written");
+        guard
+    }
+
+    /// It stopped the leader's PostgreSQL whenever a daemon that was killed came back as root.
+    /// Spec: SEC-30.
+    #[test]
+    fn the_guard_of_the_last_daemon_is_known_by_its_account() {
+        let place = tempfile::tempdir().expect("a directory");
+        let mut guard = guard_in(place.path());
+        let uid = rustix::process::geteuid().as_raw();
+        let lives = |uid: u32| has_guard(Files::of(None), place.path(), uid);
+        let seen = [lives(uid), lives(uid + 1)];
+        guard.wait().expect("it ends with its input");
+        assert_eq!((seen, lives(uid)), ([true, false], false));
+    }
+
+    /// The account could not end it, and it stopped each PostgreSQL that was started there (SEC-30).
+    #[test]
+    fn a_guard_that_root_has_left_keeps_the_daemon_root() {
+        let place = tempfile::tempdir().expect("a directory");
+        let mut guard = guard_in(place.path());
+        let lives = || has_roots_guard(None, place.path(), Files::of(None));
+        assert_eq!(lives(), rustix::process::geteuid().is_root());
+        guard.wait().expect("it ends with its input");
+        assert!(!lives());
+    }
+
+    const FILE: &str = "scope: s\nname: n\nrestapi: {listen: '127.0.0.1:PORT'}\n\
+        raft: {data_dir: DIR/state, self_addr: '127.0.0.1:2380'}\n\
+        watchdog: {device: DIR/watchdog}\n\
+        postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
+        authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
+
+    /// As the account it would not come up again, or lead without the device that resets a machine that hangs (SEC-30).
+    #[test]
+    fn a_daemon_that_needs_root_stays_root() {
+        let Ok(account) = Account::by_name("nobody") else { return };
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let place = tempfile::tempdir().expect("a directory");
+        fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755)).expect("it is ours");
+        let [state, device] = ["state", "watchdog"].map(|name| place.path().join(name));
+        fs::create_dir(&state).and_then(|()| account.own(&state)).expect("given");
+        fs::write(&device, "").expect("written");
+        let needs = |port: &str| {
+            let text = FILE.replace("DIR", &place.path().display().to_string());
+            let text = text.replace("PORT", port);
+            let config = load("f".as_ref(), &text, &Default::default()).expect("it is sound");
+            obstacle(&config, "f".as_ref(), &account).unwrap_or_default()
+        };
+        let told = ["443", "8008"].map(needs);
+        assert_eq!(told[0], "only root may listen on port 443");
+        assert!(told[1].starts_with("only root may write to "), "{}", told[1]);
+    }
+
+    /// Spec: SEC-30.
+    #[test]
+    fn a_device_is_judged_by_its_mode() {
+        let place = tempfile::tempdir().expect("a directory");
+        let file = place.path().join("watchdog");
+        fs::write(&file, "").expect("written");
+        let meta = fs::metadata(&file).expect("it is there");
+        let judged = |mode: u32, uid: u32, groups: Vec<u32>| {
+            fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("it is ours");
+            let (name, home) = (String::new(), PathBuf::new());
+            may_write(&file, &Account { name, uid, gid: 1, groups, home })
+        };
+        let (own, other) = (meta.uid(), meta.uid() + 1);
+        assert!(judged(0o600, own, vec![]) && !judged(0o600, other, vec![meta.gid()]));
+        assert!(judged(0o660, other, vec![meta.gid()]) && !judged(0o660, other, vec![]));
+    }
+}

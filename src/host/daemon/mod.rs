@@ -1,0 +1,7 @@
+//! The daemon process: startup, signal handling and shutdown.
+pub(crate) mod drop_privileges;
+pub mod panics;
+pub mod pid1;
+pub mod run;
+pub mod signals;
+pub mod startup;

@@ -1,0 +1,293 @@
+//! Runs the daemon: builds the node, lets it live, and stops it in order.
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix::prelude::*;
+
+use super::drop_privileges::leave_root;
+use super::signals::Signals;
+use super::startup::{Built, build};
+use crate::fatal::end_soon;
+use crate::guard::watchdog_device;
+use crate::node::api::requests;
+use crate::node::diagnostics::certificate_expiry;
+use crate::node::flow_actor::FlowActor;
+use crate::node::health::{
+    disk_probe, disk_space, monitor, postmaster_probe, remote_monitor, restored_data,
+};
+use crate::node::hooks::callbacks;
+use crate::node::maintenance::daily_snapshot;
+use crate::node::standby::torn_record;
+use crate::node::{NodeContext, ha_loop};
+use crate::operations::{guard, inspect, propose};
+use crate::os::systemd::Notifier;
+use crate::{config, log};
+use surus_pure::config::Config;
+use surus_pure::operation::VOTE_MS_MAX;
+use surus_pure::problem::Problem;
+
+/// Runs the daemon in the foreground; its exit code.
+pub fn run(path: &Path) -> i32 {
+    if let Err(problem) = leave_root(path) {
+        eprintln!("{problem}");
+        return 1;
+    }
+    // Before anything else: a signal that comes early must not end the daemon.
+    let system = System::new();
+    let signals = match system.block_on(async { Signals::open() }) {
+        Ok(signals) => signals,
+        Err(error) => {
+            eprintln!("signals cannot be heeded: {error}");
+            return 1;
+        }
+    };
+    let config = match prepared(path) {
+        Ok(config) => config,
+        Err(problem) => {
+            eprintln!("{problem}");
+            return 1;
+        }
+    };
+    let code = system.block_on(async move {
+        match serve(config, signals).await {
+            Ok(()) => 0,
+            Err(problem) => {
+                tracing::error!(%problem, "cannot run");
+                log::flush();
+                end_soon();
+                eprintln!("{problem}");
+                1
+            }
+        }
+    });
+    System::try_current().inspect(System::stop);
+    log::flush();
+    // Its end would wait for threads that a disk holds up.
+    std::mem::forget(system);
+    code
+}
+
+/// Reads the file and applies its process-wide settings: log, descriptors, secrets.
+fn prepared(path: &Path) -> Result<Config, Problem> {
+    let config = config::load_file(path)
+        .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
+    log::begin(&config.log)?;
+    let warnings = config.warnings.iter().cloned().chain(config::exposures(path, Some(&config)));
+    warnings.for_each(|warning| tracing::warn!(warning, "configuration"));
+    crate::os::rlimit::raise_limit();
+    crate::log::redact::learn(&config);
+    watchdog_device::tell_reset(&config.watchdog);
+    for finding in config::check_prerequisites(&config) {
+        tracing::warn!("{}; {}", finding.sentence, finding.remedy);
+    }
+    Ok(config)
+}
+
+/// Builds and runs the daemon. A signal before it is built ends it at once: nothing needs an
+/// orderly stop yet.
+async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
+    let notifier = Rc::new(Notifier::from_environment());
+    let built = tokio::select! {
+        built = build(config) => built?,
+        () = signals.told_to_stop() => {
+            notifier.stopping();
+            tracing::info!("was told to stop before it ran");
+            return Ok(());
+        }
+    };
+    let rest = built.context.rest.clone();
+    signals.heed(&built.context, notifier);
+    live(built).await;
+    rest.close().await;
+    Ok(())
+}
+
+/// Runs the node from its first inspection to the shutdown.
+async fn live(built: Built) {
+    let Built { context, words, requests } = built;
+    let (ended, end) = tokio::sync::oneshot::channel();
+    actix::spawn(monitor::keep_polling(context.clone(), words));
+    actix::spawn(requests::keep_answering(context.clone(), requests));
+    actix::spawn(daily_snapshot::keep_daily(context.clone()));
+    context.wake.poll.notify_one();
+    if context.config().postgresql.is_none() {
+        tracing::info!("is a witness: a voter without PostgreSQL");
+        witness(&context).await;
+    } else {
+        // A machine that resumes in a resting state needs a complete inspection first.
+        let inspected = tokio::select! {
+            inspected = inspect::look_around(&context) => inspected,
+            () = stop_requested(&context) => {
+                return tracing::info!("stopped before the data directory could be inspected");
+            }
+        };
+        if let Err(problem) = inspected {
+            tracing::warn!(%problem, "the first inspection failed");
+        }
+        monitor::poll(&context, 0).await;
+        actix::spawn(torn_record::keep_repairing(context.clone()));
+        let on_end = Box::new(move |_| {
+            ended.send(()).ok();
+        });
+        begin_tasks(&context, FlowActor::node(context.clone(), on_end).start());
+        end.await.ok();
+    }
+    context.is_over.set(true);
+    send_leaving(&context).await;
+    callbacks::finish(&context).await;
+    tracing::info!("stopped");
+}
+
+/// Begins the tasks that run beside the node's flow.
+fn begin_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+    actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
+    actix::spawn(guard::watch_guard(context.clone()));
+    actix::spawn(disk_probe::watch_disk(context.clone()));
+    actix::spawn(restored_data::watch_for_data(context.clone()));
+    actix::spawn(disk_space::watch_room(context.clone()));
+    actix::spawn(postmaster_probe::watch_answers(context.clone()));
+    actix::spawn(remote_monitor::keep_watch(context.clone()));
+    actix::spawn(ha_loop::run_cycles(context.clone(), node));
+}
+
+/// Runs a witness, which has no flows: it votes until a stop is requested, and answers REST by the
+/// configuration in force.
+async fn witness(context: &Rc<NodeContext>) {
+    let mut view = context.view.clone();
+    while !context.asked.requests.borrow().stop {
+        view.mark_unchanged();
+        ha_loop::refresh_dynamic(context);
+        certificate_expiry::watch_as_witness(context);
+        tokio::select! {
+            changed = view.changed() => if changed.is_err() { break },
+            () = context.wake.cycle.notified() => {}
+        }
+    }
+    let vote = propose::give_up_vote(context);
+    tokio::time::timeout(Duration::from_millis(VOTE_MS_MAX), vote).await.ok();
+}
+
+async fn stop_requested(context: &NodeContext) {
+    while !context.asked.requests.borrow().stop {
+        context.wake.cycle.notified().await;
+    }
+}
+
+/// Sends the last facts, and ends the guard if it is disarmed.
+pub async fn send_leaving(context: &Rc<NodeContext>) {
+    monitor::poll(context, 0).await;
+    let guard = context.guarding.process.borrow().clone();
+    if let Some(guard) = guard.filter(|g| g.armed().is_none()) {
+        guard.end();
+    }
+    tokio::time::sleep(Duration::from_millis(50)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+    use std::sync::Arc;
+
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::log::redact::shown;
+    use crate::node::diagnostics::certificate_expiry::Warned;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::process::callback::{Action, Call};
+    use surus_pure::cluster::sql_facts::SqlFacts;
+
+    const ROLE: &str = "SURUS_TEST_PREPARED";
+
+    /// Lets the node live without flows, as a witness, until `before` is done and it is told to stop.
+    async fn live_until(node: &MadeUp, before: impl FnOnce()) {
+        let mut config = (*node.context.config()).clone();
+        config.postgresql = None;
+        *node.context.config.write().expect("no thread panics") = Arc::new(config);
+        let ((_asks, requests), words) = (mpsc::channel(1), mpsc::unbounded_channel().1);
+        let owners = Rc::strong_count(&node.context);
+        let context = node.context.clone();
+        let living = actix::spawn(live(Built { context, words, requests }));
+        // The node has the context, and so have the tasks that answer requests and save snapshots; the one that polls
+        // has ended.
+        while Rc::strong_count(&node.context) != owners + 3 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        before();
+        node.context.asked.requests.borrow_mut().stop = true;
+        node.context.wake.cycle.notify_one();
+        living.await.expect("it ends well");
+    }
+
+    /// The others would count on a PostgreSQL that is gone, and its guard would stay.
+    #[actix::test]
+    async fn a_daemon_sends_its_last_facts_before_it_ends() {
+        let node = MadeUp::new("");
+        let runs = || {
+            node.context.seen.borrow_mut().server.postmaster_alive = true;
+            node.answer(SqlFacts::default());
+        };
+        live_until(&node, runs).await;
+        assert_eq!(node.context.seen.borrow().server.sql, None, "it is asked once more");
+    }
+
+    /// `on_stop` may still be taking the leader's address off this host.
+    #[actix::test]
+    async fn a_daemon_does_not_end_before_its_callbacks() {
+        let node = MadeUp::new("");
+        let stops = || {
+            let (action, command, role, scope) = (Action::OnStop, "true", "primary", "demo");
+            let call = Call { action, command, role, scope, epoch: 3, leader: "", waits: false };
+            node.context.callbacks.borrow_mut().call(&call);
+        };
+        live_until(&node, stops).await;
+        assert!(node.context.callbacks.borrow_mut().take_running().is_empty());
+    }
+
+    /// It has no housekeeping, and its vote is gone with its certificate.
+    #[actix::test]
+    async fn a_witness_tells_that_its_certificate_ends() {
+        let node = MadeUp::new("");
+        node.see(|view| view.raft.certificate_ends_at = Some(1));
+        live_until(&node, || ()).await;
+        assert!(node.context.seen.borrow().upkeep.certificates != Warned::default());
+    }
+
+    /// Not a test by itself: a daemon that may open few files, and has just read its own.
+    #[test]
+    fn daemon() {
+        let Some(file) = std::env::var_os(ROLE) else { return };
+        let limit = getrlimit(Resource::Nofile);
+        let low = Rlimit { current: Some(256), ..limit };
+        setrlimit(Resource::Nofile, low).expect("a process may lower it");
+        prepared(file.as_ref()).expect("a good file");
+        assert!(getrlimit(Resource::Nofile).current > Some(256), "connections would take them all");
+        assert_eq!(shown("it is zebra-1").as_deref(), Some("it is <secret>"));
+    }
+
+    /// Programs that it starts may repeat its passwords, and clients open as many connections as they can.
+    #[test]
+    fn the_start_learns_secrets_and_raises_the_limit_of_files() {
+        let place = tempfile::tempdir().expect("a directory");
+        let file = place.path().join("surus.yml");
+        let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\n\
+            raft: {data_dir: /d, self_addr: 'h:2', password: zebra-1}\n";
+        std::fs::write(&file, text).expect("written");
+        let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
+        daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, file);
+        let ended = daemon.output().expect("it runs");
+        assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
+    }
+
+    /// A watch that is never begun notices nothing, and no other test would miss it.
+    #[actix::test]
+    async fn each_task_runs_beside_the_flow_of_the_node() {
+        let node = MadeUp::new("");
+        let owners = Rc::strong_count(&node.context);
+        begin_tasks(&node.context, Context::<FlowActor>::new().address());
+        // Each of them has the context as well.
+        assert_eq!(Rc::strong_count(&node.context), owners + 8);
+    }
+}

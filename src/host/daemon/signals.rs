@@ -1,0 +1,228 @@
+//! The signals that the daemon handles, from its start to its end.
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::node::NodeContext;
+use crate::node::api::reload;
+use crate::os::systemd::{Notifier, watchdog_limit};
+use surus_pure::patroni::probe;
+
+/// Installed signal handlers. Signals that arrive before they are awaited are kept: an early reload
+/// must neither end the daemon nor be lost.
+pub struct Signals {
+    hangup: Signal,
+    stop: Stop,
+}
+
+/// Pause between two requests for more time to stop.
+const TIME_STEP: Duration = Duration::from_secs(5);
+/// Longest stop for which systemd is asked for time: PostgreSQL's, and what follows it.
+const STOP_MAX: Duration = Duration::from_secs(180);
+
+const HEEDED: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
+
+/// Blocks the signals until [`Signals::open`] has installed the handlers. Call it first in the
+/// program.
+pub fn hold() {
+    // On a failure early signals end the program, as they do until here.
+    mask(libc::SIG_BLOCK).ok();
+}
+
+/// Restores the default for the end of a child. A parent that ignores SIGCHLD hands that on, and the
+/// kernel then keeps no exit codes: every program would seem to fail. Call it before any child is
+/// started. The other signals need nothing: SIGHUP, SIGTERM and SIGINT get handlers, also below
+/// nohup, and Rust's runtime sets SIGPIPE for itself and for its children.
+pub fn await_children() {
+    // SAFETY: no handler is installed, and no other thread runs yet.
+    unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
+}
+
+/// Changes the signal mask of this thread, and of those that it starts from now on.
+fn mask(how: libc::c_int) -> io::Result<()> {
+    // SAFETY: the set is ours, and filled by sigemptyset before it is read.
+    let problem = unsafe {
+        let mut set = std::mem::zeroed();
+        libc::sigemptyset(&raw mut set);
+        HEEDED.iter().for_each(|signal| {
+            libc::sigaddset(&raw mut set, *signal);
+        });
+        libc::pthread_sigmask(how, &raw const set, std::ptr::null_mut())
+    };
+    if problem == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(problem)) }
+}
+
+struct Stop {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Stop {
+    async fn told(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+impl Signals {
+    /// Puts the handlers in place; needs a runtime.
+    ///
+    /// # Errors
+    /// The kernel refuses one.
+    pub fn open() -> io::Result<Signals> {
+        let (terminate, interrupt) =
+            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let stop = Stop { terminate, interrupt };
+        let hangup = signal(SignalKind::hangup())?;
+        mask(libc::SIG_UNBLOCK)?;
+        Ok(Signals { hangup, stop })
+    }
+
+    /// Resolves at SIGTERM or SIGINT.
+    pub async fn told_to_stop(&mut self) {
+        self.stop.told().await;
+    }
+
+    /// Handles the signals for the running daemon, and reports its state to systemd.
+    pub fn heed(self, context: &Rc<NodeContext>, notifier: Rc<Notifier>) {
+        notifier.ready();
+        if let Some(limit) = watchdog_limit() {
+            actix::spawn(keep_alive(context.clone(), notifier.clone(), limit));
+        }
+        actix::spawn(heed_reloads(context.clone(), self.hangup, notifier.clone()));
+        actix::spawn(heed_stops(context.clone(), self.stop, notifier));
+    }
+}
+
+/// Answers systemd's watchdog for as long as the daemon turns, also in a pause: systemd ends the daemon alone.
+async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Duration) {
+    notifier.keep_alive(limit, || context.with_snapshot(probe::turns)).await;
+}
+
+async fn heed_stops(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
+    loop {
+        stop.told().await;
+        tracing::info!("was told to stop");
+        notifier.stopping();
+        let is_first = !std::mem::replace(&mut context.asked.requests.borrow_mut().stop, true);
+        context.wake.cycle.notify_one();
+        if is_first {
+            let notifier = notifier.clone();
+            actix::spawn(async move {
+                notifier.ask_for_time(TIME_STEP, STOP_MAX).await;
+            });
+        }
+    }
+}
+
+async fn heed_reloads(context: Rc<NodeContext>, mut hangup: Signal, notifier: Rc<Notifier>) {
+    while hangup.recv().await.is_some() {
+        if stops(&context) {
+            continue;
+        }
+        notifier.reloading();
+        if let Err(problem) = reload::reload(&context).await {
+            tracing::error!(%problem, "the configuration was not reloaded");
+        }
+        // A refused file ends the reload, too. A stopping daemon is not reported as ready again.
+        if !stops(&context) {
+            notifier.ready();
+        }
+    }
+}
+
+fn stops(context: &NodeContext) -> bool {
+    context.asked.requests.borrow().stop
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{Signal as Unix, getpid, kill_process};
+    use serde_json::json;
+    use tokio::net::UnixDatagram;
+    use tokio::sync::Mutex;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use crate::os::clock;
+
+    /// A signal reaches every test of this process that listens.
+    static TURN: Mutex<()> = Mutex::const_new(());
+
+    /// The first line of the next message to systemd; `None`: none comes within this time.
+    async fn told(at: &UnixDatagram, ms: u64) -> Option<String> {
+        let mut message = [0; 200];
+        let coming = tokio::time::timeout(Duration::from_millis(ms), at.recv(&mut message));
+        let length = coming.await.ok()?.expect("a message");
+        let text = String::from_utf8_lossy(&message[..length]);
+        text.lines().next().map(str::to_owned)
+    }
+
+    /// It takes the service for one that reloads until then, and ends it after a while.
+    #[actix::test]
+    async fn systemd_is_told_of_the_end_of_a_reload() {
+        let _turn = TURN.lock().await;
+        let node = MadeUp::new("");
+        let place = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&place).expect("a socket");
+        let signals = Signals::open().expect("the kernel takes the handlers");
+        signals.heed(&node.context, Rc::new(Notifier::to(&place)));
+        assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
+        kill_process(getpid(), Unix::HUP).expect("it is sent");
+        assert_eq!(told(&at, 30_000).await.as_deref(), Some("RELOADING=1"));
+        assert_eq!(told(&at, 30_000).await.as_deref(), Some("READY=1"));
+        node.context.asked.requests.borrow_mut().stop = true;
+        kill_process(getpid(), Unix::HUP).expect("it is sent");
+        assert_eq!(told(&at, 100).await, None, "one that stops is not ready again");
+    }
+
+    /// Else it would kill PostgreSQL in its last checkpoint. Ctrl-C counts as well.
+    #[actix::test]
+    async fn systemd_is_asked_for_time_from_the_first_signal_to_stop_on() {
+        let _turn = TURN.lock().await;
+        let node = MadeUp::new("");
+        let place = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&place).expect("a socket");
+        let notifier = Rc::new(Notifier::to(&place));
+        let signals = Signals::open().expect("the kernel takes the handlers");
+        signals.heed(&node.context, notifier.clone());
+        // Each task has the notifier as well.
+        let tasks = Rc::strong_count(&notifier);
+        for signal in [Unix::TERM, Unix::INT] {
+            kill_process(getpid(), signal).expect("it is sent");
+            let heeded = async {
+                while !node.is_woken().await {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            let heeded = tokio::time::timeout(Duration::from_secs(30), heeded).await;
+            assert!(heeded.is_ok(), "{signal:?}");
+            assert_eq!(Rc::strong_count(&notifier), tasks + 1, "one task asks");
+        }
+        assert!(node.context.asked.requests.borrow().stop);
+        // The last one comes after five seconds. Patroni's unit has thirty.
+        for said in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"] {
+            assert_eq!(told(&at, 20_000).await.as_deref(), Some(said));
+        }
+    }
+
+    /// Systemd ends one that hangs, and starts it again.
+    #[actix::test]
+    async fn only_a_daemon_that_turns_answers_the_watchdog() {
+        let node = MadeUp::new("");
+        node.configure(&json!({"ttl": 5, "loop_wait": 1}));
+        let place = node.dir.path().join("notify");
+        let at = UnixDatagram::bind(&place).expect("a socket");
+        for (last_turn, answers) in [(clock::now(), true), (0, false)] {
+            node.see(|view| view.now = last_turn);
+            let notifier = Rc::new(Notifier::to(&place));
+            let reports = keep_alive(node.context.clone(), notifier, Duration::from_secs(60));
+            assert!(tokio::time::timeout(Duration::from_millis(50), reports).await.is_err());
+            assert_eq!(told(&at, 50).await.is_some(), answers);
+        }
+    }
+}

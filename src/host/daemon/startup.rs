@@ -1,0 +1,252 @@
+//! Builds the node: stores, consensus, REST interface, and the context of its flows.
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, RwLock};
+
+use actix::Addr;
+use tokio::sync::{mpsc, watch};
+
+use crate::config::directories;
+use crate::config::local_member::server_of;
+use crate::consensus::{AskOverRest, Consensus, Word};
+use crate::consensus::{start, state_dir_advice};
+use crate::guard::deadline::{Deadline, SharedDeadline};
+use crate::node::NodeContext;
+use crate::node::api::scheduled_restart::ScheduledRestart;
+use crate::node::provision::method_history::TriedMethods;
+use crate::node::state::context::{Asked, Guarding, Wake};
+use crate::os::rng::random_id;
+use crate::postgres::Server;
+use crate::postgres::process::callback::Callbacks;
+use crate::rest;
+use crate::rest::handle::{Handle, Request};
+use crate::storage::journal::Journal;
+use crate::storage::load::restored;
+use crate::storage::raft_log::{Loaded, SledLog};
+use surus_pure::cluster::RaftId;
+use surus_pure::config::Config;
+use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::view::{LocalView, View};
+
+/// A node that is built and does not run yet.
+pub struct Built {
+    /// Values that the flows and operations of the node share.
+    pub context: Rc<NodeContext>,
+    /// Requests of the consensus to the node.
+    pub words: mpsc::UnboundedReceiver<Word>,
+    /// Requests of the REST interface to the node.
+    pub requests: mpsc::Receiver<Request>,
+}
+
+/// Opens the stores, starts the consensus and listens for REST.
+///
+/// # Errors
+/// A directory, a store, an address or PostgreSQL's binaries cannot be used; the sentence names it
+/// and, where there is one, the key and the remedy.
+pub async fn build(config: Config) -> Result<Built, Problem> {
+    let state_dir = make_state_dir(&config.raft.data_dir)?;
+    let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
+    if let Some(server) = &server {
+        server.lock_data_dir().await?;
+    }
+    let first = directories::make(server.as_ref(), &config).await?;
+    let (log, loaded) = open_log(&state_dir, &config)?;
+    if let Some(server) = &server {
+        upgrade_files(server, &loaded).await;
+    }
+    let journal = open_journal(&state_dir, loaded.identity.is_none())?;
+    let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
+    let config = Arc::new(config);
+    let Agreement { consensus, view, words, deadline } =
+        start_consensus(id, config.clone(), (log, loaded)).await?;
+    let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
+    let (dynamic, dynamic_out) = watch::channel(Arc::new(first));
+    let (requests_in, requests) = mpsc::channel::<Request>(64);
+    let listen = config.restapi.listen.clone();
+    let shared_config = Arc::new(RwLock::new(config));
+    consensus.do_send(AskOverRest(shared_config.clone()));
+    let handle = Handle {
+        config: shared_config.clone(),
+        view: view.clone(),
+        local: local_out,
+        dynamic: dynamic_out,
+        requests: requests_in,
+    };
+    let rest = rest::Interface::open(handle, &listen).map_err(|error| error.to_string())?;
+    let run_as = server.as_ref().and_then(|s| s.run_as.clone());
+    let context = Rc::new(NodeContext {
+        id,
+        config: shared_config,
+        server: RefCell::new(server),
+        journal: RefCell::new(journal),
+        consensus,
+        rest,
+        guarding: Guarding::with(deadline),
+        view,
+        local,
+        dynamic,
+        wake: Wake::default(),
+        seen: RefCell::default(),
+        asked: Asked {
+            scheduled_restart: RefCell::new(ScheduledRestart::load(&state_dir)),
+            ..Asked::default()
+        },
+        copying: RefCell::default(),
+        tried_methods: RefCell::new(TriedMethods::load(&state_dir)),
+        sync_names: RefCell::default(),
+        machines: RefCell::default(),
+        flows: RefCell::default(),
+        callbacks: RefCell::new(Callbacks::new(state_dir, run_as)),
+        is_over: Cell::new(false),
+    });
+    Ok(Built { context, words, requests })
+}
+
+/// The node's part in consensus, as its own thread runs it.
+struct Agreement {
+    /// The actor that takes inputs for it.
+    consensus: Addr<Consensus>,
+    /// Its latest state.
+    view: watch::Receiver<Arc<View>>,
+    /// Its requests to the node.
+    words: mpsc::UnboundedReceiver<Word>,
+    /// The deadline of this node's lease, which the guard gets without a detour.
+    deadline: SharedDeadline,
+}
+
+async fn start_consensus(
+    id: RaftId,
+    config: Arc<Config>,
+    (log, loaded): (SledLog, Loaded),
+) -> Result<Agreement, Problem> {
+    let (view_in, view) = watch::channel(Arc::new(View::default()));
+    let (words_in, words) = mpsc::unbounded_channel();
+    let deadline: SharedDeadline = Arc::new(Mutex::new(Deadline::default()));
+    let parts = start::Parts {
+        id,
+        config,
+        log,
+        loaded,
+        view: view_in,
+        words: words_in,
+        deadline: deadline.clone(),
+    };
+    let consensus = start::start(parts).await?;
+    Ok(Agreement { consensus, view, words, deadline })
+}
+
+/// Beside a log that is new, the journal is new as well: by the entries of an earlier one this node would take each
+/// leader for one that it has left.
+fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> {
+    let path = state_dir.join("journal");
+    let aside = if log_is_new { Journal::leave_behind(&path) } else { Ok(None) };
+    if let Some(aside) = aside.context(path.display())? {
+        tracing::warn!(aside = %aside.display(), "the journal was of an earlier log");
+    }
+    let (journal, aside) = Journal::open_or_begin_anew(&path).context(path.display())?;
+    if let Some(sentence) = aside {
+        tracing::error!(sentence, "the journal");
+    }
+    Ok(journal)
+}
+
+fn open_log(state_dir: &Path, config: &Config) -> Result<(SledLog, Loaded), Problem> {
+    let path = state_dir.join("log");
+    SledLog::open(&path).map_err(|error| unopened(&path, &error, config))
+}
+
+/// The reason for which the Raft log cannot be opened, with the way out. Only a damaged one may have to be moved
+/// aside: with it goes this node's vote, and on a majority of the nodes the cluster's state.
+fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
+    use io::ErrorKind::{
+        InvalidData, PermissionDenied, ReadOnlyFilesystem, StorageFull, WouldBlock,
+    };
+    let at = path.display();
+    match error.kind() {
+        StorageFull | ReadOnlyFilesystem | PermissionDenied => {
+            problem!("raft.data_dir: {at}: {error}; make room or access there, then start again")
+        }
+        WouldBlock => problem!("{at}: {error}; stop it, or wait until it has ended"),
+        InvalidData => problem!("{at}: {error}; {}", state_dir_advice::advice(config)),
+        _ => problem!(
+            "raft.data_dir: {at}: {error}; the log itself may be whole: leave it where it is, mend what this error \
+             names (`dmesg` shows the errors of a disk), then start again"
+        ),
+    }
+}
+
+/// Converts the files that Surus 0.1.0 left on this node.
+async fn upgrade_files(server: &Server, loaded: &Loaded) {
+    server.convert_legacy_files();
+    // An unreadable log is reported when the consensus starts.
+    let Ok(cluster) = restored(loaded).and_then(|log| last_state(&log)) else { return };
+    let own = loaded.identity.as_ref().and_then(|identity| cluster.members.get(&identity.raft_id));
+    if own.is_some_and(|member| member.is_legacy())
+        && let Err(problem) = server.adopt_copy_id().await
+    {
+        tracing::warn!("could not keep the copy ID that Surus 0.1.0 assigned: {problem}");
+    }
+}
+
+fn make_state_dir(dir: &Path) -> Result<PathBuf, Problem> {
+    let made = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+    made.context(format_args!("raft.data_dir: {}", dir.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use surus_pure::config::load;
+
+    /// Its new log has lower numbers: the node would follow no leader until it has as many entries.
+    #[test]
+    fn a_node_without_its_log_does_not_go_on_with_its_journal() {
+        let place = tempfile::tempdir().expect("a directory");
+        let goes_on = |log_is_new| {
+            let mut journal = open_journal(place.path(), log_is_new).expect("it opens");
+            let last = journal.last("node").expect("it reads");
+            journal.append("node", 1, &json!({})).expect("it writes");
+            last.is_some()
+        };
+        assert_eq!([true, false, true, false].map(goes_on), [false, true, false, true]);
+    }
+
+    /// As above, for a whole node.
+    #[actix::test]
+    async fn a_node_is_built_with_a_journal_as_new_as_its_log() {
+        let place = tempfile::tempdir().expect("a directory");
+        let mut journal = Journal::open(&place.path().join("journal")).expect("it opens");
+        journal.append("node", 1, &json!({})).expect("it writes");
+        drop(journal);
+        let text = format!(
+            "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\nraft: {{data_dir: {}, \
+             self_addr: '127.0.0.1:2', partner_addrs: ['127.0.0.1:3']}}\n",
+            place.path().display()
+        );
+        let read = load("surus.yml".as_ref(), &text, &Default::default());
+        let mut config = read.expect("it is sound");
+        (config.restapi.listen.port, config.raft.bind_addr.port) = (0, 0);
+        let built = build(config).await.expect("a witness needs no PostgreSQL");
+        assert_eq!(built.context.journal.borrow().last("node").expect("it reads"), None);
+    }
+
+    /// A disk that does not answer, or a lack of descriptors, says nothing about the log.
+    #[test]
+    fn only_a_damaged_log_is_taken_for_lost() {
+        let text = "scope: s\nname: n1\nraft: {data_dir: /absent, self_addr: '127.0.0.1:2380'}\n\
+                    restapi: {listen: '127.0.0.1:1'}\n";
+        let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+        let told = |error: io::Error| unopened(Path::new("/r/log"), &error, &config);
+        for code in [libc::EIO, libc::EMFILE, libc::ENFILE, libc::ENOMEM] {
+            let problem = told(io::Error::from_raw_os_error(code));
+            assert!(problem.says("leave it where it is") && !problem.says("aside"), "{problem}");
+        }
+        let damaged = told(io::Error::new(io::ErrorKind::InvalidData, "a page is torn"));
+        assert!(damaged.says("surus recover"), "{damaged}");
+    }
+}

@@ -1,0 +1,126 @@
+//! The lease's deadline: the consensus moves it, and the node's guard is bound to it.
+use std::sync::{Arc, Mutex};
+
+use crate::guard::GuardHandle;
+use crate::guard::watchdog_device::Watchdog;
+use surus_pure::cluster::Millis;
+use surus_pure::watchdog::{Step, step};
+
+/// The deadline in force, with the guard and the watchdog that follow it.
+#[derive(Default)]
+pub struct Deadline {
+    /// Number of the lease that `deadline` belongs to; 0 before the first.
+    pub epoch: u64,
+    /// Time until which PostgreSQL may write (CLOCK_BOOTTIME, ms); `None`: it may not.
+    pub deadline: Option<Millis>,
+    /// Handle by which the consensus moves the guard's deadline; `None`: the guard is not armed.
+    pub guard: Option<GuardHandle>,
+    /// True when this daemon knows every armed guard: the search for an earlier one's is complete.
+    pub knows_guard: bool,
+    /// The kernel's watchdog, fed with every answered renewal; `None`: none is open.
+    pub watchdog: Option<Watchdog>,
+    /// Reason for which it could not be opened the last time; `None`: it could, or nobody tried.
+    pub watchdog_problem: Option<String>,
+}
+
+impl Deadline {
+    /// The deadline, if it belongs to this epoch.
+    pub fn deadline_of(&self, epoch: u64) -> Option<Millis> {
+        self.deadline.filter(|_| self.epoch == epoch)
+    }
+
+    /// Moves the guard's deadline. True when no guard lets PostgreSQL write for longer: one that is armed for another
+    /// epoch keeps the deadline that it has, and so does one that is not found yet.
+    pub fn binds_guard(&self, epoch: u64, deadline: Millis) -> bool {
+        let follows = self.guard.as_ref().is_none_or(|guard| guard.set_deadline(epoch, deadline));
+        follows && self.knows_guard
+    }
+
+    /// The deadline has passed, and one guard may not know: that of an earlier daemon, which is not found yet.
+    pub fn awaits_guard(&self, now: Millis) -> bool {
+        !self.knows_guard && self.deadline.is_some_and(|at| at <= now)
+    }
+
+    /// In a pause nothing may reset the machine.
+    pub fn close_watchdog_in_pause(&mut self) {
+        if step(self.deadline) == Step::Close {
+            self.watchdog.take().into_iter().for_each(Watchdog::stand_down);
+        }
+    }
+}
+
+/// The deadline, shared by consensus and node; the node installs the handle of its guard here.
+pub type SharedDeadline = Arc<Mutex<Deadline>>;
+
+/// Locks the deadline. The consensus needs it at every renewal: never hold it over an await.
+pub fn lock(deadline: &SharedDeadline) -> std::sync::MutexGuard<'_, Deadline> {
+    deadline.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::OpenOptions;
+    use std::os::unix::fs::OpenOptionsExt;
+
+    use super::*;
+    use crate::guard::Guard;
+    use surus_pure::cluster::NEVER;
+    use surus_pure::config;
+
+    /// The guard would be armed for one lease until the end of another.
+    #[test]
+    fn a_deadline_is_that_of_its_own_epoch() {
+        let shared = Deadline { epoch: 5, deadline: Some(7), ..Deadline::default() };
+        assert_eq!((shared.deadline_of(5), shared.deadline_of(4)), (Some(7), None));
+    }
+
+    /// The arbiter would count on a shorter ttl than PostgreSQL's guard. Promise P1.
+    #[test]
+    fn only_a_guard_that_took_the_deadline_is_bound_to_it() {
+        let is_bound = |guard: Option<GuardHandle>, knows_guard: bool| {
+            Deadline { guard, knows_guard, ..Deadline::default() }.binds_guard(5, 7)
+        };
+        assert!(is_bound(None, true), "none is armed");
+        assert!(!is_bound(None, false), "one may be armed that is not found yet");
+        assert!(!is_bound(Some(GuardHandle::unread()), true), "it is not armed for this epoch");
+    }
+
+    #[test]
+    fn a_guard_is_awaited_where_it_has_to_stop_postgresql() {
+        let awaits = |knows_guard: bool, deadline: Option<Millis>| {
+            Deadline { knows_guard, deadline, ..Deadline::default() }.awaits_guard(7)
+        };
+        assert!(awaits(false, Some(0)) && awaits(false, Some(7)) && !awaits(true, Some(0)));
+        assert!(!awaits(false, Some(8)) && !awaits(false, Some(NEVER)) && !awaits(false, None));
+    }
+
+    /// One that only hung would end a healthy PostgreSQL by the old deadline when it goes on.
+    #[test]
+    fn a_known_guard_follows_while_an_earlier_one_is_looked_for() {
+        let guard = Guard::unread(5, 7);
+        let shared = Deadline { guard: Some(guard.handle()), ..Deadline::default() };
+        assert!(!shared.binds_guard(5, 9), "the earlier one may be armed");
+        assert_eq!(guard.armed(), Some((5, 9)));
+    }
+
+    /// Spec: WD-12.
+    #[test]
+    fn in_a_pause_the_watchdog_stands_down_with_the_guard() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let device = dir.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
+        let reader = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(&device);
+        let driver = String::from("testing");
+        let config = config::Watchdog { driver, device, ..config::Watchdog::default() };
+        let watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+        let mut shared = Deadline { watchdog: Some(watchdog), ..Deadline::default() };
+        shared.deadline = Some(7);
+        shared.close_watchdog_in_pause();
+        assert!(shared.watchdog.is_some(), "the lease has a deadline");
+        shared.deadline = Some(NEVER);
+        shared.close_watchdog_in_pause();
+        assert!(shared.watchdog.is_none());
+        let said = std::io::read_to_string(reader.expect("it opens")).expect("it reads");
+        assert_eq!(said, "Ctimeout=25\nV");
+    }
+}

@@ -1,0 +1,94 @@
+//! Guards that no daemon knows any more: their state directory was wiped, and they still guard the
+//! data.
+//!
+//! Such a guard, once its deadline has passed, ends every server that is started there. It is ended
+//! when nothing is left to guard: no process works in the data directory, and the postmaster that
+//! the guard itself holds has ended.
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::SeqCst;
+
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+
+use super::launch::{exe_of, is_ours, page_of};
+use super::legacy::LegacyGuard;
+use super::pidfd::Watched;
+use crate::postgres::process::backends::Place;
+
+/// Ends stray guards of this data directory; returns their number. `known` is the pid of our own
+/// guard, `binary` the program file of guards (default: the running binary).
+pub fn end_strays(data_dir: &Path, known: Option<u32>, binary: Option<&Path>) -> usize {
+    let Some(data_dir) = real_path(data_dir) else { return 0 };
+    let looked = Place::new(&data_dir, None).and_then(|place| place.inhabitants());
+    if !looked.is_ok_and(|found| found.is_empty()) {
+        return 0;
+    }
+    let Ok(exe) = binary.map_or_else(own_exe, |path| Ok(path.display().to_string())) else {
+        return 0;
+    };
+    let Ok(processes) = fs::read_dir("/proc") else { return 0 };
+    let strays = processes
+        .flatten()
+        .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
+        .filter(|pid| Some(pid.unsigned_abs()) != known);
+    strays.filter(|pid| end(*pid, &data_dir, &exe)).count()
+}
+
+fn own_exe() -> io::Result<String> {
+    exe_of(std::process::id().cast_signed())
+}
+
+/// The path without links, also when the directory itself is absent.
+fn real_path(data_dir: &Path) -> Option<PathBuf> {
+    let beside = || Some(fs::canonicalize(data_dir.parent()?).ok()?.join(data_dir.file_name()?));
+    fs::canonicalize(data_dir).ok().or_else(beside)
+}
+
+/// Ends a process if it is a stray guard; one that cannot be read is left alone.
+fn end(pid: i32, data_dir: &Path, exe: &str) -> bool {
+    let Some(target) = Pid::from_raw(pid).filter(|_| is_called_guard(pid)) else { return false };
+    if let Ok(Some(legacy)) = LegacyGuard::open(pid) {
+        return legacy.guards(data_dir) && !legacy.has_postmaster() && legacy.kill().is_ok();
+    }
+    // Held first: its pid cannot pass to another process from here on.
+    let Ok(held) = pidfd_open(target, PidfdFlags::empty()) else { return false };
+    let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && guards_nobody(pid, data_dir);
+    is_stray && pidfd_send_signal(held, Signal::KILL).is_ok()
+}
+
+/// True when the process is called `guard`: a cheap first filter, no proof.
+pub(crate) fn is_called_guard(pid: i32) -> bool {
+    let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    words.split(|byte| *byte == 0).nth(1) == Some(b"guard")
+}
+
+fn guards_nobody(pid: i32, data_dir: &Path) -> bool {
+    let Ok(Some(page)) = page_of(pid) else { return false };
+    if page.path() != data_dir.as_os_str().as_encoded_bytes() {
+        return false;
+    }
+    let mut server = Watched::new(page.postmaster_pid.load(SeqCst));
+    page.postmaster_dead.load(SeqCst) != 0 || server.is_gone()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    /// A guard is known by the path that the kernel shows, and by its program.
+    #[test]
+    fn a_data_directory_has_its_real_path_also_when_it_is_gone() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let real = dir.path().canonicalize().expect("it is there");
+        let (data, link) = (real.join("data"), real.join("link"));
+        fs::create_dir(&data).and_then(|()| symlink(&data, &link)).expect("a link");
+        assert_eq!(real_path(&link), Some(data.clone()));
+        assert_eq!(real_path(&link.join("gone")), Some(data.join("gone")));
+        assert_eq!(real_path(&data.join("far/away")), None);
+        let own = std::env::current_exe().expect("we run").display().to_string();
+        assert_eq!(own_exe().ok(), Some(own));
+    }
+}

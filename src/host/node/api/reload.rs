@@ -1,0 +1,165 @@
+//! Reload of the configuration file, and of every part that holds values from it.
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::config::{self, local_member};
+use crate::consensus::{SetMember, SetPki};
+use crate::log::{self, redact};
+use crate::node::{NodeContext, config_files, watchdog};
+use crate::os::procfs::blocking;
+use crate::peer::Access;
+use crate::postgres::{Connection, Server};
+use surus_pure::config::change::{Change, change};
+use surus_pure::config::{Config, Fault, Raft};
+use surus_pure::problem::Problem;
+
+/// Reads the file again and puts into force what can be; returns a sentence for each change that is
+/// not.
+///
+/// # Errors
+/// The file has faults: all of them, and nothing has changed.
+pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
+    let _turn = context.asked.reloading.lock().await;
+    let old = context.config();
+    let reading = config::examine(&old.path);
+    let Some(new) = reading.config else {
+        let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
+        return Err(faults.join("; ").into());
+    };
+    let (mut new, mut changed) = change(&old, new);
+    redact::learn(&new);
+    follow_first(context, &old, &mut new, &mut changed);
+    for warning in &new.warnings {
+        tracing::warn!(warning, "configuration");
+    }
+    put(context, new);
+    follow(context, &old, &mut changed).await;
+    tracing::info!("the configuration was reloaded: {changed}");
+    for (key, effect) in &changed.0 {
+        tracing::debug!(key, ?effect, "a key of the configuration changed");
+    }
+    let mut told = changed.pending();
+    if let Err(problem) = apply(context).await {
+        told.push(format!("PostgreSQL did not take it over: {problem}"));
+    } else if context.seen.borrow().server.postmaster_alive {
+        told.extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
+    }
+    context.wake.poll.notify_one();
+    context.wake.cycle.notify_one();
+    Ok(told)
+}
+
+/// Changes the parts that can refuse a new value; the old one then stays in force.
+fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, changed: &mut Change) {
+    if changed.touches("log")
+        && let Err(why) = log::change(&new.log)
+    {
+        changed.refuse("log", &why);
+        new.log = old.log.clone();
+    }
+    // Also where only the files have changed.
+    if let Err(why) = context.rest.encrypt(new) {
+        changed.refuse("restapi (TLS)", &why);
+        new.restapi.tls = old.restapi.tls.clone();
+    }
+    if old.raft.tls.is_some() || new.raft.tls.is_some() {
+        match config::raft_pki(new) {
+            Ok(pki) => context.consensus.do_send(SetPki(pki)),
+            Err(why) => {
+                changed.refuse("raft.tls", &why);
+                new.raft.tls = old.raft.tls.clone();
+            }
+        }
+    }
+    if changed.touches("restapi.listen")
+        && let Err(why) = context.rest.move_to(&new.restapi.listen)
+    {
+        changed.refuse("restapi.listen", &why);
+        new.restapi.listen = old.restapi.listen.clone();
+        // Mostly it comes from the same key, and would send the others to a closed port.
+        if changed.touches("restapi.connect_address") {
+            changed.refuse("restapi.connect_address", &why);
+            new.restapi.connect_address = old.restapi.connect_address.clone();
+        }
+    }
+}
+
+/// Changes the parts that hold copies of old values.
+async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
+    // Also for a password that only the home of PostgreSQL's account has.
+    reconnect(context);
+    note_addresses(context, old);
+    let keys = ["raft.password", "raft.password_previous", "raft.token", "raft.token_file"];
+    let keys: Vec<_> = keys.into_iter().filter(|key| changed.touches(key)).collect();
+    let access = if keys.is_empty() { Ok(None) } else { new_access(context).await.map(Some) };
+    if let Err(why) = &access {
+        tracing::error!(problem = %why, "the raft password or token of before goes on");
+        keys.into_iter().for_each(|key| changed.refuse(key, why));
+        let new = context.config();
+        let raft = Raft { tls: new.raft.tls.clone(), ..old.raft.clone() };
+        put(context, Config { raft, ..(*new).clone() });
+    }
+    let access = access.unwrap_or_default();
+    context.consensus.do_send(SetMember(context.member(), access));
+    if changed.touches("watchdog")
+        && let Err(why) = watchdog::change_watchdog(context)
+    {
+        changed.refuse("watchdog", &why);
+        let config = Config { watchdog: old.watchdog.clone(), ..(*context.config()).clone() };
+        put(context, config);
+        if let Err(problem) = watchdog::change_watchdog(context) {
+            tracing::error!(%problem, "the watchdog could not be opened again");
+        }
+    }
+}
+
+/// The rule by which peers are let in from now on. Its key takes a tenth of a second to derive.
+async fn new_access(context: &NodeContext) -> Result<Access, Problem> {
+    let (config, is_inside) = (context.config(), !context.view().cluster.members.is_empty());
+    blocking(move || Access::of(&config, is_inside)).await?
+}
+
+fn put(context: &NodeContext, config: Config) {
+    let mut place = context.config.write().unwrap_or_else(|poisoned| poisoned.into_inner());
+    *place = Arc::new(config);
+}
+
+/// Puts users, passwords and the password file into force from the next connection on. Address and
+/// port stay those at which the running server listens, until it is started anew.
+fn reconnect(context: &NodeContext) {
+    let (Ok(server), Ok(own)) = (context.server(), context.postgresql()) else { return };
+    let fresh = server.state_dir.parent().map(|state_dir| local_member::server_of(&own, state_dir));
+    match fresh {
+        Some(Ok(fresh)) => {
+            let Connection { host, port, .. } = server.connection.clone();
+            let connection = Connection { host, port, ..fresh.connection };
+            let server = Server { connection, pgpass: fresh.pgpass, ..server };
+            *context.server.borrow_mut() = Some(server);
+        }
+        Some(Err(problem)) => tracing::warn!(%problem, "goes on with the old users"),
+        None => {}
+    }
+}
+
+/// Notes that a running PostgreSQL is to listen at other addresses: until it is started there, others go on to reach it
+/// at the old one.
+fn note_addresses(context: &NodeContext, old: &Config) {
+    let (Some(old), Ok(new)) = (&old.postgresql, context.postgresql()) else { return };
+    let mut seen = context.seen.borrow_mut();
+    let is_moved = old.listen_addresses != new.listen_addresses;
+    seen.settings.listens_elsewhere |= seen.server.postmaster_alive && is_moved;
+}
+
+async fn apply(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    if context.config().postgresql.is_none() {
+        return Ok(());
+    }
+    let applied = config_files::apply_configuration(context, true).await;
+    if let Err(problem) = &applied {
+        tracing::warn!(%problem, "the configuration could not be applied");
+    }
+    applied
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,230 @@
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
+
+use super::*;
+use crate::config::bin_dir::PROGRAMS;
+use crate::guard::GuardHandle;
+use crate::guard::deadline::lock;
+use crate::node::testing::MadeUp;
+use crate::tls::libpq::{self, SslMode};
+use surus_pure::config::JoinToken;
+
+/// Puts this text in the place of another one in the node's file.
+fn edit(node: &MadeUp, old: &str, new: &str) {
+    let file = node.dir.path().join("surus.yml");
+    let text = std::fs::read_to_string(&file).expect("it is there");
+    std::fs::write(&file, text.replace(old, new)).expect("written");
+}
+
+#[actix::test]
+async fn a_file_that_was_changed_is_in_force_after_a_reload() {
+    let node = MadeUp::new("  pg_ctl_timeout: 7\n");
+    edit(&node, "timeout: 7", "timeout: 8");
+    reload(&node.context).await.expect("a good file");
+    assert_eq!(node.context.settings().pg_ctl_timeout, Some(8));
+}
+
+/// The running server listens at the old one until it is started anew.
+#[actix::test]
+async fn a_reload_takes_the_new_user_and_not_the_new_port() {
+    let node = MadeUp::new("  bin_dir: DIR/bin\n");
+    // As root, PostgreSQL's account looks at its files.
+    let open = PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(node.dir.path(), open).expect("chmod");
+    PROGRAMS.iter().for_each(|program| node.install(program, "true"));
+    let own = node.context.postgresql().expect("it has one");
+    if let Err(problem) = local_member::server_of(&own, node.dir.path()) {
+        return eprintln!("SKIPPED: {problem}");
+    }
+    edit(&node, "/pgpass", "/passwords");
+    reload(&node.context).await.expect("a good file");
+    let server = node.context.server().expect("it has one");
+    let to = server.connection;
+    assert_eq!((to.user.as_str(), to.port, own.port), ("boss", 1, 5432));
+    assert!(server.pgpass.ends_with("passwords"), "the files of a standby name it from now on");
+}
+
+/// Its standbys went to the new address at once, and found nothing there before the restart.
+#[actix::test]
+async fn others_are_sent_to_a_new_address_only_after_the_restart() {
+    let node = MadeUp::new("");
+    let moved = "listen: 127.0.0.1,10.0.0.9:5432\n  connect_address: 10.0.0.9:5432";
+    edit(&node, "listen: 127.0.0.1:5432", moved);
+    node.context.listening_as_configured().expect("it has one");
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    for _ in 0..2 {
+        reload(&node.context).await.expect("a good file"); // the second one finds nothing changed
+    }
+    let url = || node.context.member().conn_url;
+    assert_eq!(url(), "postgres://10.0.0.1:5432/postgres", "so the log has it");
+    node.context.listening_as_configured().expect("it has one");
+    assert_eq!(url(), "postgres://10.0.0.9:5432/postgres", "it is started there");
+}
+
+/// Programs repeat passwords in their output.
+#[actix::test]
+async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
+    let node = MadeUp::new("");
+    edit(&node, "username: boss", "username: boss, password: brought-by-reload");
+    let shown = || redact::shown("it said brought-by-reload").expect("no statement");
+    assert_eq!(shown(), "it said brought-by-reload");
+    reload(&node.context).await.expect("a good file");
+    assert_eq!(shown(), "it said <secret>");
+}
+
+/// The others find it where it listens, and the next reload tries again.
+#[actix::test]
+async fn an_address_that_is_taken_changes_nothing() {
+    let node = MadeUp::new("");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = taken.local_addr().expect("it listens").port();
+    edit(&node, ":8008", &format!(":{port}"));
+    for _ in 0..2 {
+        let told = reload(&node.context).await.expect("a good file").join("; ");
+        assert!(told.contains("refused: restapi.listen: "), "{told}");
+        let restapi = node.context.config().restapi.clone();
+        assert_eq!((restapi.listen.port, restapi.connect_address.port), (8008, 8008));
+    }
+}
+
+/// A certificate with its key.
+fn certificate(path: PathBuf) -> PathBuf {
+    let made = Command::new("openssl")
+        .args(["req", "-new", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt"])
+        .args(["ec_paramgen_curve:prime256v1", "-subj", "/CN=rest", "-out"])
+        .args([&path, Path::new("-keyout"), &path])
+        .output();
+    assert!(made.expect("openssl").status.success());
+    path
+}
+
+type Link = StreamOwned<ClientConnection, TcpStream>;
+
+fn connect(port: u16) -> Link {
+    let config = libpq::client(&[], SslMode::Prefer, None).expect("any server is trusted");
+    let name = ServerName::try_from("localhost").expect("a name");
+    let client = ClientConnection::new(Arc::new(config), name).expect("a client");
+    StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port)).expect("it listens"))
+}
+
+/// Asks on a connection, which stays open; also returns the certificate that the server has shown on it.
+async fn ask(mut link: Link) -> (Link, Vec<u8>) {
+    let asked = tokio::task::spawn_blocking(move || {
+        let request = b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        link.write_all(request).expect("it is open");
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            let mut byte = [0];
+            link.read_exact(&mut byte).expect("an answer");
+            head.push(byte[0]);
+        }
+        let shown = link.conn.peer_certificates().expect("a certificate")[0].to_vec();
+        (link, shown)
+    });
+    asked.await.expect("it ends")
+}
+
+/// Spec: SEC-29.
+#[actix::test]
+async fn a_reload_takes_a_certificate_that_can_be_used() {
+    let node = MadeUp::new("");
+    let place = node.dir.path();
+    // It stays bound, so that no other process gets the port before the interface listens.
+    let free = tokio::net::TcpSocket::new_v4().expect("a socket");
+    free.set_reuseaddr(true).expect("an option");
+    free.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let port = free.local_addr().expect("it is bound").port();
+    let text = std::fs::read_to_string(place.join("surus.yml")).expect("it is there");
+    let name = |certfile: &Path| {
+        let restapi = format!("'127.0.0.1:{port}', certfile: {}", certfile.display());
+        let text = text.replace("'127.0.0.1:8008'", &restapi);
+        std::fs::write(place.join("surus.yml"), text).expect("written");
+    };
+    let (one, other) = (certificate(place.join("one")), certificate(place.join("other")));
+    name(&one);
+    reload(&node.context).await.expect("from plain HTTP to TLS");
+    let (link, first) = ask(connect(port)).await;
+    name(&other);
+    reload(&node.context).await.expect("another certificate");
+    let (_, second) = ask(connect(port)).await;
+    assert_ne!(first, second);
+    ask(link).await;
+
+    std::fs::write(&other, "").expect("written");
+    let told = reload(&node.context).await.expect("the file is as it was").join("; ");
+    assert!(told.contains("refused: restapi (TLS): restapi.certfile: "), "{told}");
+    assert_eq!(ask(connect(port)).await.1, second, "the one of before goes on");
+}
+
+/// The others are told by it how to reach this node.
+#[actix::test]
+async fn a_certificate_that_cannot_be_used_is_not_in_force() {
+    let node = MadeUp::new("");
+    let empty = node.dir.path().join("empty");
+    std::fs::write(&empty, "").expect("written");
+    edit(&node, "'127.0.0.1:8008'", &format!("'127.0.0.1:8008', certfile: {}", empty.display()));
+    let before = node.context.config().restapi.tls.clone();
+    let told = reload(&node.context).await.expect("a good file").join("; ");
+    assert!(told.contains("refused: restapi (TLS): "), "{told}");
+    assert_eq!(node.context.config().restapi.tls, before);
+}
+
+/// A token lets a node in, and members know each other by their keys.
+#[actix::test]
+async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
+    let token =
+        JoinToken::new([7; 16], &[[1; 32]], vec!["10.0.0.2:2380".parse().expect("it is one")]);
+    let node = MadeUp::new("");
+    std::fs::write(node.dir.path().join("token"), token.text()).expect("written");
+    let mut config = (*node.context.config()).clone();
+    config.raft.token_file = Some(node.dir.path().join("token"));
+    put(&node.context, config);
+    assert_eq!(new_access(&node.context).await, Ok(Access::Members(None)));
+    node.see(|view| view.cluster.members.clear());
+    assert_eq!(new_access(&node.context).await, Ok(Access::Members(Some(token))));
+}
+
+/// The answer names it, and the next reload tries again.
+#[actix::test]
+async fn a_token_that_cannot_be_read_is_not_in_force() {
+    let node = MadeUp::new("");
+    node.see(|view| view.cluster.members.clear());
+    edit(&node, "self_addr:", "token_file: /absent, self_addr:");
+    for _ in 0..2 {
+        let told = reload(&node.context).await.expect("a good file").join("; ");
+        assert!(told.contains("refused: raft.token_file: "), "{told}");
+        assert_eq!(node.context.config().raft.token_file, None);
+    }
+}
+
+/// The node shows the one of before, and the next reload tries again.
+#[actix::test]
+async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
+    let node = MadeUp::new("");
+    edit(&node, "self_addr:", "tls: {certfile: /absent}, self_addr:");
+    let told = reload(&node.context).await.expect("a good file").join("; ");
+    assert!(told.contains("refused: raft.tls: "), "{told}");
+    assert_eq!(node.context.config().raft.tls, None);
+}
+
+/// Else a leader that was guarded by the kernel goes on without it.
+#[actix::test]
+async fn a_watchdog_that_cannot_be_opened_leaves_the_old_one() {
+    let node = MadeUp::with_watchdog();
+    let _held = node.read_watchdog();
+    node.lease(1);
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    let before = node.context.config().watchdog.clone();
+    edit(&node, "automatic", "required");
+    edit(&node, "/pipe", "/absent");
+    let told = reload(&node.context).await.expect("a good file").join("; ");
+    assert!(told.contains("refused: watchdog.device: "), "{told}");
+    assert_eq!(node.context.config().watchdog, before);
+    assert!(lock(&node.context.guarding.deadline).watchdog.is_some(), "it is open again");
+}

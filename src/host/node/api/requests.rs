@@ -1,0 +1,280 @@
+//! Answers to the requests of the REST interface.
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use actix::Addr;
+use serde_json::Value;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::consensus::key_rotation::Rekey;
+use crate::consensus::snapshot_key::DrawSnapshotKey;
+use crate::consensus::{Consensus, PromiseOverRest, Propose};
+use crate::node::NodeContext;
+use crate::node::api::reload;
+use crate::node::config_files;
+use crate::node::diagnostics::host;
+use crate::node::health::remote_monitor;
+use crate::os::clock;
+use crate::rest::handle::{Request, propose_wait_ms};
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::FailoverRequest;
+use surus_pure::consensus::io::Input;
+use surus_pure::dump;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::restart::STARTED;
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::{Problem, problem};
+
+/// Limit for a cancelled task to end.
+const CALL_OFF_MAX: Duration = Duration::from_secs(10);
+const CALL_OFF_LOOK: Duration = Duration::from_millis(10);
+/// Patroni's default of `pg_ctl_timeout`, which counts there where nothing else says how long a start may take.
+const START_MAX: Duration = Duration::from_secs(60);
+const START_LOOK: Duration = Duration::from_millis(250);
+const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
+
+/// Answers requests until the REST interface is gone. Those that take long run beside the next ones.
+pub async fn keep_answering(context: Rc<NodeContext>, mut requests: mpsc::Receiver<Request>) {
+    while let Some(request) = requests.recv().await {
+        answer(&context, request).await;
+    }
+}
+
+async fn answer(context: &Rc<NodeContext>, request: Request) {
+    match request {
+        Request::Propose { command, reply } => propose(context, command, reply),
+        Request::Vet { change, reply } => {
+            let context = context.clone();
+            actix::spawn(async move {
+                reply.send(vet(&context, &change).await).ok();
+            });
+        }
+        Request::Restart { timeout_ms, reply } => restart(context, timeout_ms, reply),
+        Request::Reinitialize { force, reinit, reply } => {
+            let asked = reinitialize(context, force, reinit);
+            let context = context.clone();
+            actix::spawn(async move {
+                if force && asked.is_ok() {
+                    until_called_off(&context).await;
+                }
+                reply.send(asked).ok();
+            });
+        }
+        Request::CancelReinitialize { reply } => {
+            reply.send(cancel_reinitialize(context)).ok();
+        }
+        Request::Reload { reply } => {
+            // Apart from the other requests: a change of the file may wait for PostgreSQL.
+            let context = context.clone();
+            actix::spawn(async move {
+                reply.send(reload::reload(&context).await).ok();
+            });
+        }
+        Request::ScheduleRestart { schedule, reply } => {
+            reply.send(Ok(schedule_restart(context, schedule))).ok();
+        }
+        Request::Rekey { reply } => context.consensus.do_send(Rekey(reply)),
+        Request::DrawSnapshotKey { reply } => context.consensus.do_send(DrawSnapshotKey(reply)),
+        Request::EndUpgrade => context.feed_consensus(Input::EndUpgrade),
+        Request::MoveArbiter { to } => context.feed_consensus(Input::MoveArbiter { to }),
+        Request::MoveMember { id, addr } => {
+            context.feed_consensus(Input::MemberMoved { id, addr });
+        }
+        Request::Promise { request, reply } => {
+            context.consensus.do_send(PromiseOverRest(request, reply));
+        }
+        Request::HostFacts { reply } => {
+            let context = context.clone();
+            actix::spawn(async move {
+                reply.send(host::look(&context).await).ok();
+            });
+        }
+        Request::Dump { reply } => {
+            reply.send(dump(context)).ok();
+        }
+    }
+}
+
+async fn vet(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
+    config_files::check_settings(context, change).await?;
+    remote_monitor::check_section(context, change).await
+}
+
+/// Stores a schedule where there is none, or removes the one that is there; false: nothing changed.
+/// It is about the server that runs now: another start does what it was to do.
+fn schedule_restart(context: &Rc<NodeContext>, schedule: Option<Value>) -> bool {
+    let mut place = context.asked.scheduled_restart.borrow_mut();
+    context.wake.poll.notify_one();
+    let Some(mut schedule) = schedule else { return place.take().is_some() };
+    if place.get().is_some() {
+        return false;
+    }
+    if let Some(sql) = &context.seen.borrow().server.sql {
+        schedule[STARTED] = sql.postmaster_start_time.as_str().into();
+    }
+    place.set(schedule);
+    true
+}
+
+fn propose(
+    context: &Rc<NodeContext>,
+    command: Command,
+    reply: oneshot::Sender<Result<Outcome, Problem>>,
+) {
+    let (consensus, limit) = (context.consensus.clone(), propose_max(context));
+    let tidy = tidied(command);
+    actix::spawn(async move {
+        let agreed = agree(&consensus, tidy);
+        let outcome = match tokio::time::timeout(limit, agreed).await {
+            Ok(outcome) => outcome,
+            Err(_) => Err("no quorum: the change was not agreed on in time".into()),
+        };
+        reply.send(outcome).ok();
+    });
+}
+
+/// Limit for a change to be agreed on: an election alone may take five seconds.
+fn propose_max(context: &NodeContext) -> Duration {
+    Duration::from_millis(propose_wait_ms(&context.dynamic()))
+}
+
+/// Proposes until there is an outcome. A receipt with an error says that nothing was proposed, or that it is lost: the
+/// arbiter is changing, and the next one follows soon.
+async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome, Problem> {
+    loop {
+        let (sender, answer) = oneshot::channel();
+        consensus.do_send(Propose(command.clone(), sender));
+        match answer.await {
+            Ok(Ok(outcome)) => return Ok(outcome),
+            Ok(Err(why)) => tracing::debug!(%why, "proposes again"),
+            Err(_) => return Err("the consensus is gone".into()),
+        }
+        tokio::time::sleep(PROPOSE_AGAIN).await;
+    }
+}
+
+/// The command, with empty names of a failover request taken for absent ones.
+fn tidied(command: Command) -> Command {
+    let Command::SetFailover { request } = command else { return command };
+    let some = |text: Option<String>| text.filter(|t| !t.is_empty());
+    Command::SetFailover {
+        request: FailoverRequest {
+            leader: some(request.leader),
+            candidate: some(request.candidate),
+            scheduled_at: some(request.scheduled_at),
+        },
+    }
+}
+
+fn busy(context: &NodeContext) -> Option<String> {
+    context.local.borrow().busy.clone()
+}
+
+fn restart(
+    context: &Rc<NodeContext>,
+    timeout_ms: Option<u64>,
+    reply: oneshot::Sender<Result<(), Problem>>,
+) {
+    if let Some(task) = busy(context) {
+        reply.send(Err(problem!("{task} already in progress"))).ok();
+        return;
+    }
+    if let Err((reply, why)) = context.asked.order_restart(reply) {
+        reply.send(Err(why)).ok();
+        return;
+    }
+    actix::spawn(answer_slow_start(context.clone(), patience(context, timeout_ms)));
+    context.seen.borrow_mut().restart_timeout_ms = timeout_ms;
+    context.wake.cycle.notify_one();
+}
+
+/// The time for which the client of a restart waits while PostgreSQL starts: as long as it said, else `pg_ctl_timeout`
+/// where that is set, else `primary_start_timeout`.
+fn patience(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
+    let configured = context.settings().pg_ctl_timeout.map(Duration::from_secs);
+    let usual = Duration::from_millis(context.dynamic().primary_start_timeout_ms);
+    let usual = if usual.is_zero() { START_MAX } else { usual };
+    timeout_ms.map(Duration::from_millis).or(configured).unwrap_or(usual)
+}
+
+/// Answers the restart that was ordered once PostgreSQL has been starting for so long: its start goes on, and the
+/// client need not wait for it.
+async fn answer_slow_start(context: Rc<NodeContext>, limit: Duration) {
+    let mut since = None;
+    while context.asked.restart_reply.borrow().is_some() {
+        let starts = context.pg_state() == PgState::Starting;
+        since = starts.then(|| since.unwrap_or_else(Instant::now));
+        if since.is_some_and(|since| since.elapsed() >= limit)
+            && let Some(reply) = context.asked.restart_reply.take()
+        {
+            reply.send(Err("postgres is still starting".into())).ok();
+        }
+        tokio::time::sleep(START_LOOK).await;
+    }
+}
+
+fn reinitialize(
+    context: &Rc<NodeContext>,
+    force: bool,
+    reinit: ReinitOptions,
+) -> Result<(), Problem> {
+    let view = context.view();
+    let Some(leader) = view.cluster.leader() else {
+        return Err("Cluster has no leader, can not reinitialize".into());
+    };
+    if leader == view.own_name {
+        return Err("I am the leader, can not reinitialize".into());
+    }
+    if let Some(task) = busy(context).filter(|_| !force) {
+        return Err(problem!("{task} already in progress"));
+    }
+    if let Some(why) = context.holds_foreign_data() {
+        return Err(why.into());
+    }
+    context.asked.order_copy(force, reinit)?;
+    context.wake.cycle.notify_one();
+    Ok(())
+}
+
+/// Waits until the build under way has ended: a forced reinitialize is answered after that.
+async fn until_called_off(context: &Rc<NodeContext>) {
+    let under_way = || {
+        let doing = context.seen.borrow().shown.doing;
+        let copies = doing.is_some_and(|(_, state)| state == PgState::CreatingReplica);
+        context.asked.requests.borrow().reinitialize || copies
+    };
+    let ended = async {
+        while under_way() {
+            tokio::time::sleep(CALL_OFF_LOOK).await;
+        }
+    };
+    tokio::time::timeout(CALL_OFF_MAX, ended).await.ok();
+}
+
+/// Cancels a reinitialize that is ordered or under way; false: there was none.
+fn cancel_reinitialize(context: &Rc<NodeContext>) -> Result<bool, Problem> {
+    let asked = std::mem::take(&mut context.asked.requests.borrow_mut().reinitialize);
+    let builds = context.flows.borrow().reinitializes();
+    context.asked.requests.borrow_mut().cancel_build = builds;
+    context.wake.cycle.notify_one();
+    Ok(asked || builds)
+}
+
+fn dump(context: &Rc<NodeContext>) -> Value {
+    let own = context.facts(0);
+    let postgres = serde_json::to_value(&own).unwrap_or_default();
+    let mut value = dump::assemble(
+        &context.view(),
+        &context.local.borrow(),
+        &context.dynamic(),
+        &context.config(),
+        postgres,
+    );
+    value["wall"] = clock::wall().into();
+    value["callbacks"] =
+        serde_json::to_value(context.callbacks.borrow().ends()).unwrap_or_default();
+    value
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,180 @@
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::*;
+use crate::node::testing::MadeUp;
+use crate::postgres::process::callback::{Action, Call};
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::postgres::lsn::Lsn;
+
+fn is_busy_with(node: &MadeUp, task: &str) {
+    node.context.local.send_modify(|local| Arc::make_mut(local).busy = Some(task.into()));
+}
+
+#[actix::test]
+async fn a_new_copy_is_ordered_for_a_replica_that_is_free() {
+    let node = MadeUp::new("");
+    let order = |force| reinitialize(&node.context, force, ReinitOptions::default());
+    assert!(order(true).expect_err("nobody leads").says("no leader"));
+    node.lease(1);
+    assert!(order(true).expect_err("it leads").says("I am the leader"));
+    node.lease(2);
+    is_busy_with(&node, "restart");
+    assert!(order(false).expect_err("it is busy").says("restart already in progress"));
+    order(true).expect("it need not be free");
+    assert_eq!(cancel_reinitialize(&node.context), Ok(true));
+    assert_eq!(cancel_reinitialize(&node.context), Ok(false), "there is none");
+    assert!(!node.context.asked.requests.borrow().cancel_build, "the next one may go on");
+    node.context.seen.borrow_mut().server.data = DataDirectory::Present {
+        system_identifier: "8".into(),
+        timeline: 1,
+        lsn: Lsn(0),
+        was_primary: true,
+        clean: true,
+    };
+    assert!(order(true).is_err(), "the data are those of another cluster");
+}
+
+#[actix::test]
+async fn a_restart_is_ordered_while_no_other_task_runs() {
+    let node = MadeUp::new("");
+    let order = || {
+        let (reply, mut answer) = oneshot::channel();
+        restart(&node.context, Some(9), reply);
+        answer.try_recv().ok()
+    };
+    is_busy_with(&node, "reinitialize");
+    let refused = order().expect("an answer").expect_err("it is busy");
+    assert!(refused.says("reinitialize already in progress"), "{refused}");
+    assert!(!node.context.asked.requests.borrow().restart);
+    node.context.local.send_modify(|local| Arc::make_mut(local).busy = None);
+    assert_eq!(order(), None, "it goes on");
+    assert!(node.context.asked.requests.borrow().restart);
+    assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(9));
+}
+
+/// It is about the server that runs when it is scheduled.
+#[actix::test]
+async fn one_restart_is_scheduled_at_a_time() {
+    let node = MadeUp::new("");
+    let postmaster_start_time = String::from("then");
+    node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
+    let schedule = || Some(json!({"schedule": "2030-01-01T00:00:00+00:00"}));
+    assert!(schedule_restart(&node.context, schedule()));
+    assert!(!schedule_restart(&node.context, schedule()), "there is one");
+    let kept = node.context.asked.scheduled_restart.borrow().get().cloned();
+    assert_eq!(kept.expect("it is kept")[STARTED], "then");
+    assert!(schedule_restart(&node.context, None));
+    assert!(!schedule_restart(&node.context, None), "there is none");
+}
+
+/// An operator's order was answered with 503 while the arbiter that had died was being replaced.
+#[actix::test]
+async fn a_change_is_proposed_for_as_long_as_its_client_waits() {
+    let node = MadeUp::new("");
+    assert_eq!(propose_max(&node.context), Duration::from_secs(10));
+    node.configure(&json!({"ttl": 90, "retry_timeout": 30}));
+    assert_eq!(propose_max(&node.context), Duration::from_secs(30));
+}
+
+#[test]
+fn empty_names_of_a_failover_are_absent_ones() {
+    let (leader, candidate) = (Some(String::new()), Some(String::from("n2")));
+    let request = FailoverRequest { leader, candidate, scheduled_at: Some(String::new()) };
+    let candidate = Some(String::from("n2"));
+    let wanted = FailoverRequest { candidate, ..FailoverRequest::default() };
+    let tidy = tidied(Command::SetFailover { request });
+    assert_eq!(tidy, Command::SetFailover { request: wanted });
+}
+
+#[actix::test]
+async fn a_dump_tells_the_facts_and_the_time() {
+    let node = MadeUp::new("");
+    let dump = dump(&node.context);
+    assert!(dump["wall"].is_string() && dump.to_string().contains("\"n1\""), "{dump}");
+}
+
+/// The dump explains why an address moved late.
+/// Spec: HK-2.
+#[actix::test]
+async fn a_dump_tells_how_the_last_callbacks_ended() {
+    let node = MadeUp::new("");
+    let (action, command, role) = (Action::OnStop, "sh -c 'exit 3'", "replica");
+    let call = Call { action, command, role, scope: "demo", epoch: 1, leader: "n1", waits: true };
+    node.context.callbacks.borrow_mut().call(&call);
+    let running = node.context.callbacks.borrow_mut().take_running();
+    for callback in running {
+        callback.await.expect("it ends");
+    }
+    let told = dump(&node.context)["callbacks"]["on_stop"].clone();
+    assert!(told["code"] == 3 && told["took_ms"].is_u64() && told["at"].is_string(), "{told}");
+}
+
+fn new_copy(force: bool) -> (Request, oneshot::Receiver<Result<(), Problem>>) {
+    let (reply, answer) = oneshot::channel();
+    (Request::Reinitialize { force, reinit: ReinitOptions::default(), reply }, answer)
+}
+
+/// A build that replaces another may begin only when that one has ended.
+#[actix::test]
+async fn a_forced_reinitialize_waits_for_the_build_before_it() {
+    let node = MadeUp::new("");
+    node.lease(2);
+    // Shorter than the limit after which every order is answered.
+    let (soon, in_time) = (Duration::from_millis(200), CALL_OFF_MAX / 2);
+    let (order, answer) = new_copy(false);
+    answer_to(&node, order).await;
+    assert_eq!(tokio::time::timeout(in_time, answer).await, Ok(Ok(Ok(()))));
+    let (order, mut answer) = new_copy(true);
+    answer_to(&node, order).await;
+    assert!(tokio::time::timeout(soon, &mut answer).await.is_err(), "it is not taken up");
+    let build = node.context.doing(PgState::CreatingReplica);
+    node.context.asked.requests.borrow_mut().reinitialize = false;
+    assert!(tokio::time::timeout(soon, &mut answer).await.is_err(), "one is under way");
+    drop(build);
+    let _other = node.context.doing(PgState::Stopping);
+    assert_eq!(tokio::time::timeout(in_time, answer).await, Ok(Ok(Ok(()))));
+}
+
+async fn answer_to(node: &MadeUp, request: Request) {
+    answer(&node.context, request).await;
+}
+
+/// A client that hears of a slow start after a few milliseconds takes it for a failure.
+/// Spec: PR-9.
+#[actix::test]
+async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
+    let node = MadeUp::new("  pg_ctl_timeout: 1\n");
+    let (reply, answer) = oneshot::channel();
+    let _doing = node.context.doing(PgState::Starting);
+    let begun = std::time::Instant::now();
+    restart(&node.context, None, reply);
+    let late = tokio::time::timeout(START_MAX / 2, answer).await;
+    assert!(begun.elapsed() > Duration::from_millis(500), "{late:?}");
+    let told = late.expect("in time").expect("an answer").expect_err("it goes on");
+    assert!(told.says("postgres is still starting"), "{told}");
+}
+
+/// `patronictl restart --timeout 5min` told of a failure after a minute.
+#[actix::test]
+async fn a_client_waits_for_a_start_as_long_as_it_said() {
+    let waits = |settings: &str, asked_ms| patience(&MadeUp::new(settings).context, asked_ms);
+    let seconds = Duration::from_secs;
+    assert_eq!(waits("  pg_ctl_timeout: 7\n", Some(300_000)), seconds(300));
+    assert_eq!(waits("  pg_ctl_timeout: 7\n", None), seconds(7));
+    assert_eq!(waits("", None), seconds(300), "primary_start_timeout");
+}
+
+#[actix::test]
+async fn a_change_without_a_consensus_is_refused() {
+    let node = MadeUp::new("");
+    let (reply, outcome) = oneshot::channel();
+    let command = Command::PatchConfig { patch: json!({"ttl": 30}) };
+    answer_to(&node, Request::Propose { command, reply }).await;
+    let refused = outcome.await.expect("an answer").expect_err("nobody agrees");
+    assert!(refused.says("the consensus is gone"), "{refused}");
+    let of_ours = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
+    assert!(vet(&node.context, &of_ours).await.is_err(), "it is a member");
+}

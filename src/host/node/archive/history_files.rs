@@ -1,0 +1,158 @@
+//! After a promotion: the archive gets the histories of the timelines below the leader's own.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::state::local::ArchivedHistories;
+use crate::os::clock;
+use crate::postgres::Server;
+use crate::postgres::recovery::timelines::{Passage, name};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::Problem;
+
+/// Number of refused offers after which the archive gets no more.
+const ATTEMPTS: u32 = 3;
+/// Pause between two offers.
+const PAUSE_MS: Millis = 10_000;
+
+/// Offers the histories below a leader's timeline to its archive, with the housekeeping. Returns at
+/// once.
+pub fn keep_histories(context: &Rc<NodeContext>) {
+    let Ok(server) = context.server() else { return };
+    let leads = context.view().lease.held;
+    let mut seen = context.seen.borrow_mut();
+    let Some(sql) = seen.server.sql.as_ref().filter(|sql| leads && !sql.in_recovery) else {
+        return;
+    };
+    let of = (sql.timeline, sql.postmaster_start_time.clone());
+    if seen.upkeep.histories.of != of {
+        seen.upkeep.histories =
+            ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };
+    }
+    let now = clock::now();
+    if of.0 < 2 || seen.upkeep.histories.rests || now < seen.upkeep.histories.not_before {
+        return;
+    }
+    seen.upkeep.histories.rests = true;
+    let context = context.clone();
+    actix::spawn(async move {
+        let outcome = complete(&server, of.0).await;
+        note(&context, &of, outcome);
+    });
+}
+
+async fn complete(server: &Server, timeline: u32) -> Result<Passage, Problem> {
+    let archiving = server.archiving().await?;
+    server.archive_way_to(timeline, &archiving).await
+}
+
+fn note(context: &NodeContext, of: &(u32, String), outcome: Result<Passage, Problem>) {
+    let mut seen = context.seen.borrow_mut();
+    let progress = &mut seen.upkeep.histories;
+    if progress.of != *of {
+        return;
+    }
+    match outcome {
+        Ok(Passage::Whole) => return,
+        Ok(Passage::NotYet) => {}
+        Ok(Passage::Lost) => {
+            tracing::error!(
+                file = name(of.0),
+                "pg_wal lacks the history of the leader's own timeline, and no replica can be copied \
+                 without it: put it back from the archive, or from pg_wal of another member"
+            );
+            return;
+        }
+        Ok(Passage::Lacks(numbers, problem)) => {
+            progress.attempts += 1;
+            if progress.attempts >= ATTEMPTS {
+                tracing::warn!(
+                    files = names(&numbers),
+                    problem,
+                    "the archive did not take these histories; unless it has all of them, a restore to \
+                     `latest` stops before them: see docs/operations.md"
+                );
+                return;
+            }
+            progress.not_before = clock::now() + PAUSE_MS;
+        }
+        Err(problem) => {
+            tracing::warn!(%problem, "the histories of skipped timelines were not archived");
+            progress.not_before = clock::now() + PAUSE_MS;
+        }
+    }
+    progress.rests = false;
+}
+
+/// The files that the operator has to put into the archive.
+fn names(timelines: &[u32]) -> String {
+    timelines.iter().map(|timeline| name(*timeline)).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+
+    #[actix::test]
+    async fn a_leader_above_the_first_timeline_offers_histories() {
+        let node = MadeUp::new("");
+        let offers = |timeline: u32, in_recovery: bool, not_before: Millis| {
+            let of = (timeline, String::new());
+            let known = ArchivedHistories { of, not_before, ..ArchivedHistories::default() };
+            node.context.seen.borrow_mut().upkeep.histories = known;
+            node.answer(SqlFacts { timeline, in_recovery, ..SqlFacts::default() });
+            keep_histories(&node.context);
+            node.context.seen.borrow().upkeep.histories.rests
+        };
+        assert!(!offers(2, false, 0), "it does not lead");
+        node.lease(1);
+        assert!(offers(2, false, 0) && offers(3, false, 0));
+        assert!(!offers(1, false, 0) && !offers(2, true, 0));
+        assert!(!offers(2, false, clock::now() + 60_000), "the archive has just refused one");
+    }
+
+    /// Else a restore to `latest` stops at the second promotion.
+    #[actix::test]
+    async fn an_archive_that_was_left_alone_is_offered_the_next_promotion() {
+        let node = MadeUp::new("");
+        node.lease(1);
+        let (of, attempts) = ((2, String::new()), ATTEMPTS);
+        let known = ArchivedHistories { of, attempts, not_before: 0, rests: true };
+        node.context.seen.borrow_mut().upkeep.histories = known;
+        node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
+        keep_histories(&node.context);
+        let begun = ArchivedHistories { of: (3, String::new()), rests: true, ..Default::default() };
+        assert_eq!(node.context.seen.borrow().upkeep.histories, begun);
+    }
+
+    /// A file that is called after the decimal number is of another timeline.
+    #[test]
+    fn missing_histories_are_named_as_postgresql_names_them() {
+        assert_eq!(names(&[17, 16, 9]), "00000011.history 00000010.history 00000009.history");
+    }
+
+    #[actix::test]
+    async fn an_archive_that_refuses_three_times_is_left_alone() {
+        let node = MadeUp::new("");
+        let of = (2, String::from("its start"));
+        let known = ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };
+        node.context.seen.borrow_mut().upkeep.histories = known;
+        let after = |outcome: Result<Passage, Problem>| {
+            node.context.seen.borrow_mut().upkeep.histories.rests = true;
+            note(&node.context, &of, outcome);
+            let progress = &mut node.context.seen.borrow_mut().upkeep.histories;
+            let soon = clock::now() + 1..=clock::now() + PAUSE_MS;
+            (progress.rests, soon.contains(&std::mem::take(&mut progress.not_before)))
+        };
+        let lacks = || Ok(Passage::Lacks(vec![3], String::new()));
+        assert_eq!(after(Ok(Passage::NotYet)), (false, false), "asked again soon");
+        assert_eq!((after(lacks()), after(lacks())), ((false, true), (false, true)));
+        assert!(after(lacks()).0);
+        assert_eq!(after(Err("it does not answer".into())), (false, true));
+        assert!(after(Ok(Passage::Whole)).0, "nothing is left to do");
+        assert!(after(Ok(Passage::Lost)).0, "it is told once");
+        note(&node.context, &(3, String::new()), Err("of another server".into()));
+        assert!(node.context.seen.borrow().upkeep.histories.rests);
+    }
+}

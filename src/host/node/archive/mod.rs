@@ -1,0 +1,3 @@
+//! Completes the WAL archive after a change of primary.
+pub mod history_files;
+pub mod pending_wal;

@@ -1,0 +1,246 @@
+//! WAL that a former primary has not archived: offered to the archive before its data is changed.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::recovery::timelines::Archiving;
+use crate::postgres::wal::archive_pending::{Handed, Originals};
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::settings::parameter_text;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
+
+/// Limit for all files together; the rest is kept aside, so that no archive keeps a node out.
+pub const HAND_OVER_MAX: Duration = Duration::from_secs(60);
+/// The same while nobody leads, and this copy may be the one that can: its start does not wait for an
+/// archive that hangs.
+const HAND_OVER_ALONE_MAX: Duration = Duration::from_secs(3);
+/// Time for that and for the copies of what the archive does not take.
+const KEEP_ALONE_MAX: Duration = Duration::from_secs(5);
+/// Time that one offer of kept files spends on refusals: the archive may have those, and others wait behind them.
+const REFUSED_MAX: Duration = Duration::from_secs(10);
+/// Pause between two offers of the WAL that was kept aside.
+const OFFER_PAUSE_MS: Millis = 10_000;
+/// Pause after a refusal of archive_library: while PostgreSQL tries a file in vain it archives no other WAL.
+const LIBRARY_PAUSE_MS: Millis = 600_000;
+
+/// Finished segments that this stopped server has not archived, as far as PostgreSQL's notes of them are missing.
+///
+/// # Errors
+/// That cannot be determined.
+pub async fn without_note(context: &NodeContext, server: &Server) -> Result<Vec<String>, Problem> {
+    let looks = server.clone();
+    let found = blocking(move || looks.segments_without_note()).await??;
+    if found.is_empty() || server.hold_postmaster().await?.is_some() {
+        return Ok(Vec::new());
+    }
+    // Those of a standby are archived by its primary.
+    let data = server.inspect().await?.data;
+    let was_primary = matches!(data, DataDirectory::Present { was_primary: true, .. });
+    let waits = was_primary && archive(context, server).await != Archiving::Off;
+    Ok(if waits { found } else { Vec::new() })
+}
+
+/// Gives the WAL that waits for it to the archive, and keeps aside what the archive refuses. To be
+/// called before a stopped server is rewound, started as a standby, moved or removed. The archive has
+/// `at_most` this time.
+///
+/// # Errors
+/// WAL that the archive does not have could not be kept either.
+pub async fn hand_over(
+    context: &NodeContext,
+    server: &Server,
+    at_most: Duration,
+) -> Result<(), Problem> {
+    hand_over_or_keep(context, server, at_most, Originals::Stay, || Ok(())).await
+}
+
+/// As [`hand_over`], for a cluster that is removed next. Offering WAL to the archive takes long: `may_go` is asked
+/// after that, before anything is moved out of the cluster.
+///
+/// # Errors
+/// WAL that the archive does not have could not be kept either, or the cluster may not go any more.
+pub async fn hand_over_all(
+    context: &NodeContext,
+    server: &Server,
+    may_go: impl Fn() -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    hand_over_or_keep(context, server, HAND_OVER_MAX, Originals::Go, may_go).await
+}
+
+/// As [`hand_over`], while nobody leads: this copy may be the one that can, and archives by itself then.
+/// So an archive that is away, and a disk without room for copies, do not keep it from starting.
+pub async fn hand_over_alone(context: &NodeContext, server: &Server) {
+    let handed =
+        tokio::time::timeout(KEEP_ALONE_MAX, hand_over(context, server, HAND_OVER_ALONE_MAX));
+    let handed = handed.await.unwrap_or_else(|_| Err("much WAL waits for the archive".into()));
+    if let Err(problem) = handed {
+        tracing::error!(
+            %problem,
+            "starts all the same, as nobody leads: should another node lead, the archive may lack this WAL"
+        );
+    }
+}
+
+async fn hand_over_or_keep(
+    context: &NodeContext,
+    server: &Server,
+    at_most: Duration,
+    originals: Originals,
+    may_go: impl Fn() -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let lost = without_note(context, server).await?;
+    if !lost.is_empty() {
+        tracing::info!(segments = lost.len(), "notes again which WAL waits for the archive");
+        let notes = server.clone();
+        server.held.changing(move || notes.note_waiting(&lost)).await??;
+    }
+    let looks = server.clone();
+    let waiting = blocking(move || looks.waiting_for_archive()).await??;
+    if waiting.is_empty() || server.hold_postmaster().await?.is_some() {
+        return Ok(());
+    }
+    let handed = match archive(context, server).await {
+        Archiving::Off => return Ok(()),
+        Archiving::Command(command) => {
+            let files = waiting.len();
+            tracing::info!(files, "archives what only this server has not archived yet");
+            server.hand_to_archive(&command, waiting, at_most).await?
+        }
+        Archiving::Library | Archiving::Waiting => left_to_library(waiting),
+    };
+    if handed.left.is_empty() {
+        return Ok(());
+    }
+    may_go()?;
+    let place = server.keep_unarchived(&handed.left, originals).await?;
+    tracing::warn!(
+        files = ?handed.left,
+        place = %place.display(),
+        problem = handed.problem,
+        "the archive did not take this WAL, which nobody else archives: it is kept there and offered \
+         again"
+    );
+    let offer_at = &mut context.seen.borrow_mut().upkeep.offer_at;
+    // An offer that runs sets the time of the next one at its end.
+    if *offer_at != Millis::MAX {
+        *offer_at = clock::now() + OFFER_PAUSE_MS;
+    }
+    Ok(())
+}
+
+/// Only a running primary can call its library. Histories stay where they are: each leader archives those on its way.
+fn left_to_library(waiting: Vec<String>) -> Handed {
+    let left = waiting.into_iter().filter(|name| !name.ends_with(".history")).collect();
+    let problem = String::from("archive_library takes it once this member leads");
+    Handed { left, problem, ..Handed::default() }
+}
+
+/// The archiving as it is configured now for a primary, which wrote what waits; the files may still hold an older
+/// setting. One of ALTER SYSTEM wins over ours, as in PostgreSQL: ours may be a command that archives nothing.
+async fn archive(context: &NodeContext, server: &Server) -> Archiving {
+    match configured_archive(context, server).await {
+        Ok(archive) => archive,
+        // Not known: the WAL that waits is kept rather than lost.
+        Err(problem) => {
+            tracing::warn!(%problem, "could not see how this server archives");
+            Archiving::Command(String::from("false"))
+        }
+    }
+}
+
+async fn configured_archive(context: &NodeContext, server: &Server) -> Result<Archiving, Problem> {
+    let own = server.auto_conf().await?;
+    let settings = context.settings().in_role(Role::Primary);
+    let given = |name: &str| {
+        setting_in(&own, name).or_else(|| parameter_text(name, settings.parameter(name)?))
+    };
+    if let Some(library) = given("archive_library")
+        && !library.is_empty()
+    {
+        return Ok(Archiving::Library);
+    }
+    let archives = given("archive_mode").is_some_and(is_on);
+    let command = match given("archive_command").filter(|_| archives) {
+        None => server.archive_command().await?,
+        command => command,
+    };
+    Ok(command.map_or(Archiving::Off, Archiving::Command))
+}
+
+fn is_on(mode: String) -> bool {
+    ["on", "always", "true", "yes", "1"].contains(&mode.to_lowercase().as_str())
+}
+
+/// Offers the WAL that was kept aside to the archive, with the housekeeping. Returns at once.
+pub fn keep_offering(context: &Rc<NodeContext>) {
+    let Ok(server) = context.server() else { return };
+    let now = clock::now();
+    if now < context.seen.borrow().upkeep.offer_at {
+        return;
+    }
+    context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
+    let context = context.clone();
+    actix::spawn(async move {
+        if let Err(problem) = offer(&context, &server).await {
+            let told = format!("WAL that is kept for the archive could not be offered: {problem}");
+            context.warn_once(&told);
+        }
+        context.seen.borrow_mut().upkeep.offer_at = clock::now() + OFFER_PAUSE_MS;
+    });
+}
+
+async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let poll = server.clone();
+    if blocking(move || poll.kept_for_archive()).await??.is_empty() {
+        return Ok(());
+    }
+    let archiving = archive(context, server).await;
+    let refused_max = match archiving {
+        Archiving::Off => return Ok(()),
+        Archiving::Library if !leads(context) => {
+            return Err(problem!(
+                "archive_library takes what is in {} once this member leads; or put it into the \
+                 archive, and remove it there",
+                server.unarchived_dir().display()
+            ));
+        }
+        Archiving::Library if clock::now() < context.seen.borrow().upkeep.library_at => {
+            return Ok(());
+        }
+        Archiving::Library => Duration::ZERO,
+        _ => REFUSED_MAX,
+    };
+    let mut last = std::mem::take(&mut context.seen.borrow_mut().upkeep.refused_last);
+    let handed = server.offer_kept(&archiving, refused_max, &mut last).await;
+    context.seen.borrow_mut().upkeep.refused_last = last;
+    let handed = handed?;
+    if archiving == Archiving::Library && !handed.left.is_empty() {
+        context.seen.borrow_mut().upkeep.library_at = clock::now() + LIBRARY_PAUSE_MS;
+    }
+    if !handed.archived.is_empty() {
+        tracing::info!(files = ?handed.archived, "the archive took what had been kept for it");
+    }
+    match handed.left.len() {
+        0 => Ok(()),
+        left => Err(problem!(
+            "{left} files in {} are not in the archive: {}",
+            server.unarchived_dir().display(),
+            handed.problem
+        )),
+    }
+}
+
+/// True where PostgreSQL's own archiver works: that of a standby leaves all to the leader's.
+fn leads(context: &NodeContext) -> bool {
+    let seen = context.seen.borrow();
+    context.view().lease.held && seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,233 @@
+use super::*;
+use crate::node::testing::MadeUp;
+use crate::operations::execute;
+use crate::postgres::testing::{Process, answering, control_data, write_segment};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
+
+#[test]
+fn archive_mode_is_read_as_postgresql_reads_it() {
+    assert!(["on", "ALWAYS", "true", "1"].iter().all(|mode| is_on(mode.to_string())));
+    assert!(!["off", "false", "0", ""].iter().any(|mode| is_on(mode.to_string())));
+}
+
+#[actix::test]
+async fn wal_that_is_kept_is_offered_again_after_a_pause() {
+    let node = MadeUp::new("");
+    let offer_at = || node.context.seen.borrow().upkeep.offer_at;
+    let later = clock::now() + 60_000;
+    node.context.seen.borrow_mut().upkeep.offer_at = later;
+    keep_offering(&node.context);
+    assert_eq!(offer_at(), later, "its time has not come");
+    node.context.seen.borrow_mut().upkeep.offer_at = 0;
+    let begun = clock::now();
+    keep_offering(&node.context);
+    assert_eq!(offer_at(), Millis::MAX, "an offer runs");
+    while offer_at() == Millis::MAX {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let next = begun + OFFER_PAUSE_MS..=clock::now() + OFFER_PAUSE_MS;
+    assert!(next.contains(&offer_at()));
+}
+
+/// One that waits for the archive.
+fn segment(server: &Server) -> &'static str {
+    let (wal, name) = (server.data_dir.join("pg_wal"), "000000010000000000000001");
+    std::fs::write(wal.join(name), "").expect("written");
+    std::fs::write(wal.join(format!("archive_status/{name}.ready")), "").expect("written");
+    name
+}
+
+#[actix::test]
+async fn wal_that_is_kept_is_gone_once_the_archive_has_it() {
+    let archive = "archive_mode: 'on', archive_command: 'test -e DIR/mended'";
+    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    let server = node.context.server().expect("it has one");
+    let (name, begun) = (segment(&server), clock::now());
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    let next = begun + OFFER_PAUSE_MS..=clock::now() + OFFER_PAUSE_MS;
+    assert!(next.contains(&node.context.seen.borrow().upkeep.offer_at));
+    let refused = offer(&node.context, &server).await.expect_err("it is not mended");
+    assert!(refused.says("1 files in"), "{refused}");
+    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+    std::fs::write(node.dir.path().join("mended"), "").expect("written");
+    assert_eq!(offer(&node.context, &server).await, Ok(()));
+    segment(&server);
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+    let left = (server.kept_for_archive(), server.waiting_for_archive());
+    assert_eq!(left, (Ok(Vec::new()), Ok(Vec::new())));
+}
+
+/// PostgreSQL does not flush its notes: where a leader had lost its power, the archive had a gap for ever.
+#[actix::test]
+async fn wal_without_its_note_is_archived_by_a_former_primary() {
+    for (state, is_taken) in [("in production", true), ("in archive recovery", false)] {
+        let archive = "archive_mode: 'on', archive_command: 'touch DIR/%f'";
+        let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+        node.install_programs();
+        node.install("pg_controldata", &control_data(state));
+        let server = node.context.server().expect("it has one");
+        std::fs::write(server.data_dir.join("PG_VERSION"), "16\n").expect("written");
+        let names = [1, 2, 3].map(|number| write_segment(&server, number));
+        let first = format!("pg_wal/archive_status/{}.done", names[0]);
+        std::fs::write(server.data_dir.join(first), "").expect("written");
+        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+        let taken = names.map(|name| node.dir.path().join(name).exists());
+        assert_eq!(taken, [false, is_taken, false], "{state}: the last one is written still");
+    }
+}
+
+/// Both would move the same files.
+#[actix::test]
+async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
+    let archive = "archive_mode: 'on', archive_command: 'false'";
+    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    let server = node.context.server().expect("it has one");
+    segment(&server);
+    node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX);
+}
+
+/// No command can take it in its place.
+#[actix::test]
+async fn what_a_library_is_to_archive_is_kept() {
+    for (library, kept) in [("basic_archive", 1), ("", 0)] {
+        let archive = "archive_mode: 'on', archive_command: 'true', archive_library";
+        let node = MadeUp::new(&format!("  parameters: {{{archive}: '{library}'}}\n"));
+        let server = node.context.server().expect("it has one");
+        segment(&server);
+        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken or kept");
+        assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(kept), "{library}");
+    }
+}
+
+/// A leader that had lost its power left a gap in the archive, for ever.
+#[actix::test]
+async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
+    let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
+    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    node.runs_at(answering(|_| vec!["000000020000000000000005".into()]).await);
+    let server = node.context.server().expect("it has one");
+    let name = segment(&server);
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    let wal = server.data_dir.join("pg_wal").join(name);
+    std::fs::remove_file(&wal).expect("it was there"); // by a checkpoint
+    let takes =
+        format!("cd pg_wal/archive_status; test -e ../{name} && mv {name}.ready {name}.done");
+    let script = format!("trap '({takes})' HUP\nwhile :; do sleep 0.01; done");
+    let _running = Process::start(&server, "postgres", &script);
+    assert!(offer(&node.context, &server).await.is_err(), "a standby archives nothing");
+    node.lease(1);
+    node.answer(SqlFacts::default());
+    assert_eq!(offer(&node.context, &server).await, Ok(()));
+    assert_eq!((server.kept_for_archive(), wal.exists()), (Ok(Vec::new()), true));
+}
+
+/// PostgreSQL tries it again and again, and archives nothing else meanwhile.
+#[actix::test]
+async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
+    let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
+    let node = MadeUp::new(&format!("  parameters: {{{archive}}}\n"));
+    node.runs_at(answering(|_| vec!["000000010000000000000001".into()]).await);
+    let server = node.context.server().expect("it has one");
+    let name = segment(&server);
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    node.lease(1);
+    node.answer(SqlFacts::default());
+    let refused = offer(&node.context, &server).await.expect_err("it is written still");
+    assert!(refused.says("not of the WAL"), "{refused}");
+    let last = node.context.seen.borrow().upkeep.refused_last.clone();
+    assert_eq!(last, name, "the next offer begins with others");
+    assert_eq!(offer(&node.context, &server).await, Ok(()), "it is not asked");
+    assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(1));
+}
+
+/// It was given to a command that archives nothing, and removed; or kept for one that only a primary has.
+/// Source: apecloud/kubeblocks#10106.
+#[actix::test]
+async fn wal_is_handed_to_the_command_that_the_primary_had() {
+    let asked = "touch DIR/asked";
+    let (role, system) = (format!("archive_command: '{asked}'"), "archive_command = 'false'\n");
+    for (more, auto_conf, takes_it) in
+        [(role.as_str(), "", true), (role.as_str(), system, false), ("", system, false)]
+    {
+        let all = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
+        let node = MadeUp::new(&format!("{all}  parameters_primary: {{{more}}}\n"));
+        let server = node.context.server().expect("it has one");
+        let name = segment(&server);
+        let file = server.data_dir.join("postgresql.auto.conf");
+        std::fs::write(file, auto_conf).expect("written");
+        hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken or kept");
+        let kept = if takes_it { Vec::new() } else { vec![name.to_owned()] };
+        assert_eq!(server.kept_for_archive(), Ok(kept), "{more} {auto_conf}");
+        assert_eq!(node.dir.path().join("asked").exists(), takes_it);
+    }
+}
+
+/// A slow archive gets one offer at a time.
+#[actix::test]
+async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
+    let node = MadeUp::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
+    let server = node.context.server().expect("it has one");
+    let name = segment(&server);
+    node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+    assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX, "the offer runs");
+}
+
+/// PostgreSQL archives by itself, and may be writing to that very file.
+#[actix::test]
+async fn wal_of_a_server_that_runs_is_left_to_it() {
+    let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
+    let server = node.context.server().expect("it has one");
+    let waiting = Ok(vec![segment(&server).to_owned()]);
+    let running = Process::start(&server, "postgres", "");
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("nothing is done");
+    assert_eq!(server.waiting_for_archive(), waiting);
+    drop(running);
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is taken");
+    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+}
+
+/// It may have an archive, and no other node has this WAL.
+#[actix::test]
+async fn wal_is_kept_where_the_settings_cannot_be_read() {
+    let node = MadeUp::new("");
+    node.install("postgres", "exit 1");
+    let server = node.context.server().expect("it has one");
+    let name = segment(&server);
+    hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
+    assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
+}
+
+/// No other place has that WAL: each backup from before would end there. Promise P4.
+#[actix::test]
+async fn data_stay_whose_wal_can_neither_be_archived_nor_kept() {
+    let more = "  parameters: {archive_mode: 'on', archive_command: 'echo > DIR/asked; false'}\n  \
+        create_replica_methods: [delta]\n  delta: {command: DIR/bin/delta, keep_data: true}\n";
+    let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
+    let start_as = StartAs::Standby { source: Some(source.clone()) };
+    for order in [
+        Operation::StartPostgres { start_as },
+        Operation::Rewind { source },
+        Operation::CopyCluster { method: "delta".into(), source: None, keep_data: true },
+        Operation::ClearDataDirectory { permission: WipePermission::OwnLeftovers },
+    ] {
+        let node = MadeUp::new(more);
+        node.install_programs();
+        node.install("psql", "echo '7000000000000000007|1|0/3000060|'");
+        node.install("delta", "echo > $0.ran");
+        let server = node.context.server().expect("it has one");
+        segment(&server);
+        std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
+        server.mark_unfinished("basebackup").expect("marked");
+        std::fs::write(server.unarchived_dir(), "in the way").expect("written");
+        let shown = format!("{order:?}");
+        execute(node.context.clone(), order).await.ok();
+        let is_there = |path: &str| node.dir.path().join(path).exists();
+        let seen = ["asked", "data/PG_VERSION", "data/postgresql.conf", "bin/delta.ran"];
+        assert_eq!(seen.map(is_there), [true, true, false, false], "{shown}");
+    }
+}

@@ -1,0 +1,183 @@
+//! Warnings at the adoption of a server: Patroni's store is not read, so settings that
+//! stood only there are named.
+use serde_json::{Map, Value};
+
+use crate::node::NodeContext;
+use crate::node::maintenance::patroni_dynamic_json::CACHE;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
+
+const NAMES: &str = "synchronous_standby_names";
+/// Limit for the differing keys that a warning names.
+const NAMED_MAX: usize = 40;
+const ADOPTS: &str = "adopts a PostgreSQL that was here before: what stood only in its former \
+     manager's store (ttl, synchronous_mode, slots, ignore_slots, standby_cluster, parameters, pg_hba, …) cannot \
+     be seen; compare `patronictl show-config` with `surus ctl show-config`, and set what is \
+     missing with `surus ctl edit-config`";
+
+/// Warns before a stopped server is adopted by its start, which writes its files anew. Data that is
+/// being created here, or that this node has numbered, is not adopted.
+///
+/// # Errors
+/// The marks of this node cannot be read.
+pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let exists = context.view().cluster.system_identifier().is_some();
+    if exists || server.bootstrap_marker()?.is_some() {
+        return Ok(());
+    }
+    if !server.knows_copy(server.copy_id().await?).await? {
+        warn(context, server).await;
+    }
+    Ok(())
+}
+
+/// Warns of settings that the adoption of a server does not carry over. Never prevents the
+/// adoption.
+pub async fn warn(context: &NodeContext, server: &Server) {
+    let config = context.config();
+    let ours = config.bootstrap.as_ref().map(|b| b.dcs.clone()).unwrap_or_default();
+    context.warn_once(ADOPTS);
+    for sentence in not_carried_over(server, &ours).await {
+        tracing::warn!("{sentence}");
+    }
+}
+
+async fn not_carried_over(server: &Server, ours: &Value) -> Vec<String> {
+    [set_in_patroni(server, ours).await, synchronous(server, ours).await]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// By the copy of its configuration that Patroni kept beside the data.
+async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
+    let path = server.data_dir.join(CACHE);
+    let (reader, at) = (server.clone(), path.clone());
+    let theirs = match blocking(move || reader.files().read(&at)).await.and_then(|read| read) {
+        Ok(text) => serde_json::from_str::<Value>(&text?),
+        Err(problem) => return Some(format!("what Patroni kept is not compared: {problem}")),
+    };
+    let Ok(theirs) = theirs else {
+        return Some(format!("{} is no JSON: not compared", path.display()));
+    };
+    let names = differing(&theirs, ours);
+    let first = names.get(..NAMED_MAX).unwrap_or(&names).join(", ");
+    (!names.is_empty()).then(|| format!("Patroni had set otherwise: {first}"))
+}
+
+/// When the server waits for standbys and `synchronous_mode` is off, an acknowledged commit guarantees less
+/// from now on.
+async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
+    let names = names_in_force(server).await.filter(|names| !names.is_empty())?;
+    let is_off = Dynamic::from_value(Some(ours)).synchronous_mode == SynchronousMode::Off;
+    is_off.then(|| {
+        format!(
+            "the server waits for the standbys `{names}`, and bootstrap.dcs has no synchronous_mode: set it with \
+             `surus ctl edit-config` if commits shall wait on"
+        )
+    })
+}
+
+/// The server's synchronous_standby_names; of a stopped one those that its file has.
+async fn names_in_force(server: &Server) -> Option<String> {
+    if let Ok(session) = server.session("Surus adoption").await {
+        let query = format!("SELECT pg_catalog.current_setting('{NAMES}')");
+        return session.value(&query).await.ok()?;
+    }
+    let text = server.conf_text().ok()?;
+    setting_in(&text?, NAMES)
+}
+
+/// Dotted names of the keys that are set in `theirs` and differ in `ours`; never values, which may
+/// be secret.
+fn differing(theirs: &Value, ours: &Value) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Value::Object(theirs) = theirs {
+        collect("", theirs, ours, &mut names);
+    }
+    names
+}
+
+fn collect(prefix: &str, theirs: &Map<String, Value>, ours: &Value, names: &mut Vec<String>) {
+    for (key, value) in theirs {
+        let name = format!("{prefix}{key}");
+        match (value, ours.get(key)) {
+            (value, Some(own)) if value == own => {}
+            (Value::Null, None) => {}
+            (Value::Object(inner), own) if !inner.is_empty() => {
+                collect(&format!("{name}."), inner, own.unwrap_or(&Value::Null), names);
+            }
+            _ => names.push(name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+
+    /// Spec: A-1.
+    #[test]
+    fn what_patroni_had_set_otherwise_is_named_without_values() {
+        let theirs = json!({"ttl": 30, "loop_wait": 2, "synchronous_mode": true, "slots": {"etl": {"type":
+            "physical"}}, "ignore_slots": {}, "postgresql": {"parameters": {"work_mem": "8MB", "fsync": null}}});
+        let ours =
+            json!({"ttl": 6, "loop_wait": 2, "postgresql": {"parameters": {"work_mem": "4MB"}}});
+        let mut names = differing(&theirs, &ours);
+        names.sort();
+        let parameter = "postgresql.parameters.work_mem";
+        let expected = ["ignore_slots", parameter, "slots.etl.type", "synchronous_mode", "ttl"];
+        assert_eq!(names, expected);
+        assert!(differing(&ours, &ours).is_empty() && differing(&json!(7), &ours).is_empty());
+    }
+
+    #[actix::test]
+    async fn a_server_that_this_node_has_not_numbered_is_adopted() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        let warned = async || {
+            node.context.seen.borrow_mut().warned.clear();
+            warn_before_start(&node.context, &server).await.expect("its marks can be read");
+            !node.context.seen.borrow().warned.is_empty()
+        };
+        assert!(warned().await);
+        node.lease(1);
+        assert!(!warned().await, "it is one of a cluster that exists");
+        node.see(|view| view.cluster = Default::default());
+        server.mark_unfinished("bootstrap restored 0123abcd backup").expect("marked");
+        assert!(!warned().await, "it is being created");
+        server.mark_finished().expect("unmarked");
+        assert!(warned().await);
+        server.name_copy().await.expect("numbered");
+        assert!(!warned().await);
+    }
+
+    #[actix::test]
+    async fn what_an_adoption_does_not_carry_over_is_told() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        let told = async |ours: Value| not_carried_over(&server, &ours).await.join("; ");
+        let write = |name: &str, text: &str| {
+            std::fs::write(server.data_dir.join(name), text).expect("written");
+        };
+        assert_eq!(told(json!({})).await, "");
+        write(CACHE, "{\"ttl\": 20, \"loop_wait\": 5}");
+        assert_eq!(told(json!({"ttl": 20})).await, "Patroni had set otherwise: loop_wait");
+        assert_eq!(told(json!({"ttl": 20, "loop_wait": 5})).await, "");
+        write(CACHE, "{");
+        assert!(told(json!({})).await.ends_with("is no JSON: not compared"));
+        std::fs::remove_file(server.data_dir.join(CACHE)).expect("it is there");
+        write("postgresql.conf", "synchronous_standby_names = 'n2'\n");
+        let waits = told(json!({})).await;
+        assert!(waits.starts_with("the server waits for the standbys `n2`"), "{waits}");
+        assert_eq!(told(json!({"synchronous_mode": true})).await, "");
+        write("postgresql.conf", "synchronous_standby_names = ''\n");
+        assert_eq!(told(json!({})).await, "");
+    }
+}

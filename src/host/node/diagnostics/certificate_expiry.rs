@@ -1,0 +1,73 @@
+//! Warnings in the log of certificates that end soon, beside `doctor` and the metrics (SEC-29).
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use surus_pure::patroni::metrics::certificates;
+
+const DAY_S: i64 = 24 * 3600;
+/// Days before its end at which a certificate is warned of; 0: it has ended.
+const WARNED_AT_DAYS: [i64; 4] = [30, 7, 1, 0];
+
+/// The days for which each certificate was warned of last, by the key or file that has it.
+#[derive(Default, PartialEq)]
+pub struct Warned(BTreeMap<&'static str, i64>);
+
+/// Warns of each certificate that this node shows, once at each of [`WARNED_AT_DAYS`] and after a start.
+pub fn warn_of_ends(context: &NodeContext) {
+    let now_s = clock::epoch_s() as i64;
+    for (file, end) in context.with_snapshot(certificates::shown) {
+        let due = context.seen.borrow_mut().upkeep.certificates.due(file, end - now_s);
+        if let Some(sentence) = due {
+            tracing::warn!("{sentence}");
+        }
+    }
+}
+
+/// The same on a witness, which has no housekeeping. Of itself it shows REST no more than this.
+pub fn watch_as_witness(context: &NodeContext) {
+    let ends_at = context.rest.certificate_ends_at();
+    context.local.send_if_modified(|local| {
+        let is_new = local.rest_certificate_ends_at != ends_at;
+        if is_new {
+            Arc::make_mut(local).rest_certificate_ends_at = ends_at;
+        }
+        is_new
+    });
+    warn_of_ends(context);
+}
+
+impl Warned {
+    /// The sentence that is due, `left_s` seconds before the end.
+    fn due(&mut self, file: &'static str, left_s: i64) -> Option<String> {
+        let reached = WARNED_AT_DAYS.into_iter().filter(|days| left_s <= days * DAY_S).min();
+        let before = match reached {
+            Some(days) => self.0.insert(file, days),
+            None => self.0.remove(file),
+        };
+        let days = reached.filter(|_| reached != before)?;
+        Some(match days {
+            0 => format!("the certificate of {file} has ended: replace it"),
+            _ => format!("the certificate of {file} ends within {days} days: replace it"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A line with each cycle would hide the others.
+    /// Spec: SEC-29.
+    #[test]
+    fn the_end_of_a_certificate_is_told_four_times() {
+        let mut warned = Warned::default();
+        let mut due = |hours: i64| warned.due("restapi.certfile", hours * 3600).is_some();
+        let looks = (-2..=40_i64).rev().flat_map(|days| [days; 2]);
+        assert_eq!(looks.filter(|days| due(days * 24)).collect::<Vec<_>>(), [30, 7, 1, 0]);
+        assert!(!due(40 * 24) && due(3 * 24), "the next one has an end, too");
+        let sentence = warned.due("raft.tls.certfile", -1).expect("each is told");
+        assert!(sentence.contains("raft.tls.certfile has ended"), "{sentence}");
+    }
+}

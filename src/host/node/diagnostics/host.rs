@@ -1,0 +1,313 @@
+//! Facts about the host for `doctor`: disks, memory, certificate, archive, and how systemd runs the daemon.
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::config::{check_prerequisites, exposures};
+use crate::node::NodeContext;
+use crate::node::diagnostics::{memory, other_managers, server};
+use crate::node::health::disk_space;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::tls::libpq::{certificates, ends_at};
+use surus_pure::config::{Config, Postgresql};
+use surus_pure::doctor::{HostFacts, Postmaster, Service};
+use surus_pure::flow::replica_build::BASEBACKUP;
+
+/// Limit for PostgreSQL, and for systemd, to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// Looks at the host. It waits for the disks, however long they take: the caller has a limit of its
+/// own, and may not ask again before the answer, as each look holds a thread.
+pub async fn look(context: &NodeContext) -> HostFacts {
+    let (config, server) = (context.config(), context.server().ok());
+    let is_running = context.seen.borrow().server.postmaster_alive;
+    let running = server.as_ref().filter(|_| is_running);
+    let own = config.postgresql.clone().filter(|_| is_running);
+    let (service, postmaster, not_listening_at, told, trust_rules) = tokio::join!(
+        service(),
+        postmaster(running),
+        not_listening_at(own),
+        server::ask(context, running),
+        server::trust_rules(running)
+    );
+    // No client may have connected since it was replaced.
+    context.rest.renew_certificate().await;
+    // The one that the node makes for itself is renewed by itself.
+    let rest_end = context.rest.certificate_ends_at().filter(|_| config.restapi.tls.is_some());
+    let raft_end = context.view().raft.certificate_ends_at;
+    let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
+    let (guard_pid, guard) = guard.unzip();
+    let room = context.seen.borrow().room.clone();
+    let seen = blocking(move || HostFacts {
+        disks: disk_space::look(&config, server.as_ref(), &room),
+        memory: memory::look(guard_pid),
+        guard: guard.unwrap_or_default(),
+        waiting_certificates: waiting_certificates(&config, rest_end, raft_end),
+        huge_pages_always: has_huge_pages_always(),
+        exposed: exposures(&config.path, Some(&*config)),
+        prerequisites: check_prerequisites(&config),
+        other_managers: other_managers::running(),
+        start_conf: server.as_ref().and_then(starts_at_boot),
+        is_root: rustix::process::geteuid().is_root(),
+        ..HostFacts::default()
+    });
+    let seen = seen.await.unwrap_or_default();
+    let left_s = |end: i64| end - clock::epoch_s() as i64;
+    let verdict = context.seen.borrow().settings.verdict.clone();
+    let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();
+    refused_settings.sort();
+    refused_settings.dedup();
+    HostFacts {
+        refused_settings,
+        has_unchecked_settings: verdict.failure().is_some(),
+        service,
+        postmaster,
+        certificate_left_s: rest_end.map(left_s),
+        raft_certificate_left_s: raft_end.map(left_s),
+        not_listening_at,
+        refused_wal: told.refused_wal,
+        other_collations: told.other_collations,
+        overridden: told.overridden,
+        trust_rules,
+        untried_methods: untried_methods(context),
+        ..seen
+    }
+}
+
+/// `basebackup` needs no backup that could be lost.
+fn untried_methods(context: &NodeContext) -> Vec<String> {
+    let Ok(own) = context.postgresql() else { return Vec::new() };
+    let methods = own.methods(context.dynamic().standby_cluster.as_ref());
+    let tried = context.tried_methods.borrow().lately(clock::epoch_s());
+    let names = methods.into_iter().map(|method| method.name);
+    names.filter(|name| name != BASEBACKUP && !tried.contains(name)).collect()
+}
+
+fn starts_at_boot(server: &Server) -> Option<String> {
+    let etc = Path::new("/etc/postgresql");
+    let file = other_managers::start_conf(etc, &server.data_dir, server.files())?;
+    Some(file.display().to_string())
+}
+
+/// The addresses at which a running PostgreSQL is to be reached and does not listen.
+async fn not_listening_at(own: Option<Postgresql>) -> Vec<String> {
+    let Some(own) = own else { return Vec::new() };
+    let reached = &own.connect_address;
+    let named = own.listen_addresses.split(',').map(str::trim);
+    let named = named.filter(|host| !["", "*", "0.0.0.0", "::"].contains(host));
+    let listens = named.map(|host| (host, own.port, true));
+    let mut found = Vec::new();
+    for (host, port, moves) in listens.chain([(reached.host.as_str(), reached.port, false)]) {
+        let place = format!("{host}:{port}");
+        let is_refused = timeout(ANSWER_MAX, is_refused((host, port), moves)).await;
+        if is_refused.unwrap_or(false) && !found.contains(&place) {
+            found.push(place);
+        }
+    }
+    found
+}
+
+/// True where nothing listens. Silence proves nothing: others may come by another way. An address that `moves`
+/// between hosts counts while it is here: PostgreSQL takes up none that comes after its start.
+async fn is_refused((host, port): (&str, u16), moves: bool) -> bool {
+    if moves && UdpSocket::bind((host, 0)).await.is_err() {
+        return false;
+    }
+    let tried = TcpStream::connect((host, port)).await;
+    tried.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// The keys whose files hold another certificate than the one in service, known by its end.
+fn waiting_certificates(
+    config: &Config,
+    rest_end: Option<i64>,
+    raft_end: Option<i64>,
+) -> Vec<&'static str> {
+    let rest = config.restapi.tls.as_ref().map(|tls| &tls.certfile);
+    let raft = config.raft.tls.as_ref().map(|tls| &tls.certfile);
+    let named = [("restapi.certfile", rest, rest_end), ("raft.tls.certfile", raft, raft_end)];
+    let waiting = named.into_iter().filter_map(|(key, file, in_service)| {
+        let written = end_of(key, file?)?;
+        (written != in_service?).then_some(key)
+    });
+    waiting.collect()
+}
+
+/// The last second at which the certificates in this file count. Of a chain the one counts that ends first.
+fn end_of(key: &str, file: &Path) -> Option<i64> {
+    let chain = certificates(key, &file.to_string_lossy()).ok()?;
+    chain.iter().filter_map(ends_at).min()
+}
+
+fn has_huge_pages_always() -> bool {
+    let chosen = fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    chosen.is_ok_and(|text| text.contains("[always]"))
+}
+
+async fn postmaster(running: Option<&Server>) -> Option<Postmaster> {
+    let pid = running?.hold_postmaster().await.ok()??.pid;
+    let score = fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).ok()?;
+    Some(Postmaster { pid, oom_score_adj: score.trim().parse().ok()? })
+}
+
+/// The service by its settings in force, which only systemd knows. It is asked where the kernel names one, so never
+/// in a container.
+async fn service() -> Option<Service> {
+    let cgroup = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let name = service_in(&cgroup)?;
+    let mut command = Command::new("systemctl");
+    command
+        .args(["show", "--property=MainPID,Type,KillMode,OOMPolicy", "--", name])
+        .stdin(Stdio::null());
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+    let asking = command.kill_on_drop(true).output();
+    let answer = timeout(ANSWER_MAX, asking).await.ok()?.ok()?;
+    service_of(name, &String::from_utf8_lossy(&answer.stdout), std::process::id())
+}
+
+/// The innermost unit in the text of /proc/PID/cgroup, if it is a service.
+fn service_in(cgroup: &str) -> Option<&str> {
+    let is_systemds = |line: &&str| line.starts_with("0::/") || line.contains(":name=systemd:/");
+    let mut names = cgroup.lines().filter(is_systemds).filter_map(|line| line.rsplit('/').next());
+    names.find(|name| name.ends_with(".service"))
+}
+
+/// The service by what `systemctl show` printed; `None` unless the process `pid` is its main one: a daemon that a
+/// person started in a session of another service has none.
+fn service_of(name: &str, shown: &str, pid: u32) -> Option<Service> {
+    let value = |key: &str| {
+        let mut lines = shown.lines().filter_map(|line| line.split_once('='));
+        lines.find(|(name, _)| *name == key).map(|(_, value)| value.to_owned())
+    };
+    let is_main = value("MainPID")? == pid.to_string();
+    let (kind, kill_mode) = (value("Type")?, value("KillMode")?);
+    let oom_policy = value("OOMPolicy").unwrap_or_default();
+    is_main.then(|| Service { name: name.to_owned(), kind, kill_mode, oom_policy })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::config::ServerTls;
+
+    #[actix::test]
+    async fn a_disk_is_seen_once_with_all_that_lies_there() {
+        let node = MadeUp::new("");
+        fs::create_dir_all(node.dir.path().join("state")).expect("mkdir");
+        let seen = look(&node.context).await;
+        assert_eq!(seen.disks.len(), 1, "{seen:?}");
+        assert_eq!(seen.disks[0].holds, ["its data", "pg_wal", "raft.data_dir"]);
+        assert!(seen.disks[0].free > 0 && seen.disks[0].free <= seen.disks[0].size);
+        assert_eq!((seen.postmaster, seen.refused_wal), (None, None), "PostgreSQL does not run");
+        assert_eq!(seen.service, None, "a test is no service");
+        let kernel = fs::read("/sys/kernel/mm/transparent_hugepage/enabled").unwrap_or_default();
+        assert_eq!(seen.huge_pages_always, kernel.starts_with(b"[always]"));
+    }
+
+    #[actix::test]
+    async fn the_guard_is_asked_what_it_lacks() {
+        let node = MadeUp::new("");
+        assert!(!look(&node.context).await.guard.lacks_resume_timer, "there is none");
+        let guard = crate::guard::Guard::unread(1, 1);
+        *node.context.guarding.process.borrow_mut() = Some(guard.into());
+        assert!(look(&node.context).await.guard.lacks_resume_timer);
+    }
+
+    /// An address that moves between hosts is there after a failover, and PostgreSQL does not listen on it.
+    #[actix::test]
+    async fn an_own_address_without_a_listener_is_found() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let port = listener.local_addr().expect("it listens").port();
+        let mut own = MadeUp::new("").context.postgresql().expect("its section");
+        (own.port, own.connect_address.port) = (port, port);
+        own.connect_address.host = String::from("127.0.0.1");
+        own.listen_addresses = String::from("127.0.0.1,127.0.0.2,192.0.2.7,*");
+        assert_eq!(not_listening_at(Some(own.clone())).await, [format!("127.0.0.2:{port}")]);
+        drop(listener);
+        let both = ["127.0.0.1", "127.0.0.2"].map(|host| format!("{host}:{port}"));
+        assert_eq!(not_listening_at(Some(own)).await, both);
+        assert!(not_listening_at(None).await.is_empty());
+    }
+
+    /// Puts a certificate that lasts for so many days into these files, and returns its text.
+    fn certify(tls: &ServerTls, days: &str) -> Vec<u8> {
+        let made = std::process::Command::new("openssl")
+            .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days])
+            .arg("-out")
+            .arg(&tls.certfile)
+            .arg("-keyout")
+            .arg(&tls.keyfile)
+            .output();
+        assert!(made.expect("openssl").status.success());
+        fs::read(&tls.certfile).expect("it is there")
+    }
+
+    fn files_in(dir: &Path) -> ServerTls {
+        let (certfile, keyfile) = (dir.join("rest.crt"), dir.join("rest.key"));
+        ServerTls { certfile, keyfile, ..ServerTls::default() }
+    }
+
+    #[test]
+    fn the_end_of_a_certificate_is_known() {
+        let at = tempfile::tempdir().expect("a folder");
+        let tls = files_in(at.path());
+        // The one that has signed it ends first.
+        let chain = [certify(&tls, "9"), certify(&tls, "3")].concat();
+        fs::write(&tls.certfile, chain).expect("written");
+        let end = end_of("restapi.certfile", &tls.certfile).expect("it is read");
+        let left_s = end - clock::epoch_s() as i64;
+        assert!((3 * 86_400 - 600..=3 * 86_400).contains(&left_s), "{left_s}");
+    }
+
+    /// A new file that cannot be used hid that clients were still shown the old certificate.
+    #[actix::test]
+    async fn the_certificate_in_service_counts_and_one_that_waits_is_told() {
+        let node = MadeUp::new("");
+        let (tls, mut config) = (files_in(node.dir.path()), (*node.context.config()).clone());
+        certify(&tls, "9");
+        config.restapi.tls = Some(tls.clone());
+        node.context.rest.encrypt(&config).expect("it is read");
+        *node.context.config.write().expect("it is whole") = Arc::new(config);
+        let days_and_waiting = async || {
+            let seen = look(&node.context).await;
+            let days = seen.certificate_left_s.map(|left_s| (left_s + 3600) / 86_400);
+            (days, seen.waiting_certificates)
+        };
+        certify(&tls, "90");
+        assert_eq!(days_and_waiting().await, (Some(90), Vec::new()), "the next client is shown it");
+        certify(&tls, "30");
+        fs::write(&tls.keyfile, "").expect("written");
+        assert_eq!(days_and_waiting().await, (Some(90), vec!["restapi.certfile"]));
+    }
+
+    #[test]
+    fn only_the_service_that_the_daemon_is_counts() {
+        let v1 = "2:cpu:/\n1:name=systemd:/system.slice/surus.service\n";
+        for cgroup in [v1, "0::/system.slice/surus.service\n"] {
+            assert_eq!(service_in(cgroup), Some("surus.service"));
+        }
+        let session = "0::/user.slice/user-0.slice/user@0.service/app.slice/run.scope\n";
+        assert_eq!((service_in(session), service_in("0::/\n")), (None, None));
+
+        let shown = "Type=notify\nMainPID=7\nKillMode=process\n";
+        let service = service_of("surus.service", shown, 7).expect("it is the main process");
+        assert_eq!((service.kind.as_str(), service.kill_mode.as_str()), ("notify", "process"));
+        assert_eq!(service_of("surus.service", shown, 8), None);
+        let newer = service_of("surus.service", &format!("{shown}OOMPolicy=stop\n"), 7);
+        assert_eq!(
+            [Some(service), newer].map(|it| it.map(|it| it.oom_policy)),
+            ["", "stop"].map(|text| Some(String::from(text)))
+        );
+    }
+}

@@ -1,0 +1,62 @@
+//! The memory of this host for `doctor`, as the kernel tells of it.
+use std::fs;
+
+use surus_pure::doctor::Memory;
+
+/// Looks at it; `guard` is the process id of the node's guard, if it has one.
+pub fn look(guard: Option<u32>) -> Memory {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    let status = guard.map(|pid| read(&format!("/proc/{pid}/status"))).unwrap_or_default();
+    Memory {
+        guard_is_unlocked: locks_nothing(&status),
+        waits_percent: waits_percent(&read("/proc/pressure/memory")).unwrap_or_default(),
+        refuses_nothing: read("/proc/sys/vm/overcommit_memory").trim() == "1",
+    }
+}
+
+/// By the text of /proc/PID/status.
+fn locks_nothing(status: &str) -> bool {
+    status.lines().any(|line| {
+        let locked = line.strip_prefix("VmLck:");
+        locked.is_some_and(|size| size.trim() == "0 kB")
+    })
+}
+
+/// By the text of /proc/pressure/memory, which kernels may lack: the time in which no process went on.
+fn waits_percent(pressure: &str) -> Option<u64> {
+    let line = pressure.lines().find_map(|line| line.strip_prefix("full "))?;
+    let average = line.split_whitespace().find_map(|word| word.strip_prefix("avg300="))?;
+    average.split('.').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use super::*;
+    use crate::guard::Guard;
+    use crate::node::diagnostics::host;
+    use crate::node::testing::MadeUp;
+    use crate::os::clock;
+
+    /// Spec: CON-18.
+    #[actix::test]
+    async fn a_guard_that_may_be_swapped_out_is_found() {
+        let node = MadeUp::new("");
+        let is_unlocked = async || host::look(&node.context).await.memory.guard_is_unlocked;
+        assert!(!is_unlocked().await, "there is none");
+        // This process stands for it.
+        let guard = Rc::new(Guard::unread(1, clock::now() + 60_000));
+        *node.context.guarding.process.borrow_mut() = Some(guard);
+        assert!(is_unlocked().await);
+        assert!(!locks_nothing("VmSize:\t   27196 kB\nVmLck:\t   27164 kB\nVmPin:\t       0 kB\n"));
+    }
+
+    #[test]
+    fn the_time_for_which_all_wait_for_memory_is_read() {
+        let some = "some avg10=90.01 avg60=80.02 avg300=70.03 total=9\n";
+        let full = "full avg10=4.46 avg60=3.40 avg300=12.58 total=5\n";
+        assert_eq!(waits_percent(&[some, full].concat()), Some(12));
+        assert_eq!(waits_percent(""), None);
+    }
+}

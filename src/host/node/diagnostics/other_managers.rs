@@ -1,0 +1,99 @@
+//! Other programs of this host that start PostgreSQL or decide about it: they know nothing of the leader's lease.
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::os::fs::Files;
+use surus_pure::postgres::recovery::setting_in;
+
+/// Programs that promote, restart or copy a PostgreSQL by themselves.
+const MANAGERS: [&str; 5] = ["pacemakerd", "patroni", "pg_autoctl", "repmgrd", "stolon-keeper"];
+
+/// The managers that run here, each once. This program may have been started under the name of one.
+pub fn running() -> Vec<&'static str> {
+    let own = fs::read_link("/proc/self/exe").ok();
+    let is_other = |process: &PathBuf| {
+        let exe = fs::read_link(process.join("exe")).ok();
+        exe.is_none() || exe != own
+    };
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let processes = processes.map(|entry| entry.path()).filter(is_other);
+    let mut found: Vec<&'static str> = processes
+        .filter_map(|process| manager_in(&fs::read_to_string(process.join("cmdline")).ok()?))
+        .collect();
+    found.sort();
+    found.dedup();
+    found
+}
+
+/// The manager whose command line this is, as /proc has it: a zero ends each word. Patroni is a script of Python's.
+fn manager_in(cmdline: &str) -> Option<&'static str> {
+    let mut words = cmdline.split('\0').map(|word| word.rsplit('/').next().unwrap_or_default());
+    let first = words.next()?;
+    let name = match first.starts_with("python") {
+        true => words.find(|word| !word.starts_with('-'))?,
+        false => first,
+    };
+    MANAGERS.into_iter().find(|manager| *manager == name)
+}
+
+/// The file in Debian's directory `etc` by which PostgreSQL is started on this data directory when the host boots;
+/// `None`: it is not.
+pub fn start_conf(etc: &Path, data_dir: &Path, files: Files<'_>) -> Option<PathBuf> {
+    let entries = |dir: &Path| files.entries(dir).unwrap_or_default();
+    let versions = entries(etc);
+    let clusters = versions.iter().flat_map(|version| entries(version));
+    let of_data = clusters.filter(|cluster| is_of(cluster, data_dir, files));
+    let mut found = of_data.map(|cluster| cluster.join("start.conf"));
+    found.find(|file| files.read(file).is_ok_and(|text| is_automatic(text.as_deref())))
+}
+
+fn is_of(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
+    // The second one is what Surus found there, where that is its config_dir.
+    ["postgresql.conf", "postgresql.base.conf"].iter().any(|name| {
+        let text = files.read(&cluster.join(name)).ok().flatten().unwrap_or_default();
+        setting_in(&text, "data_directory").is_some_and(|dir| Path::new(&dir) == data_dir)
+    })
+}
+
+/// By the first word that is no comment; Debian takes a missing file for `auto`.
+fn is_automatic(text: Option<&str>) -> bool {
+    let lines = text.unwrap_or_default().lines();
+    let mut words = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
+    words.find(|word| !word.is_empty()).is_none_or(|word| word == "auto")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manager_is_known_by_its_command_line() {
+        let of = |words: &[&str]| manager_in(&(words.join("\0") + "\0"));
+        assert_eq!(of(&["/usr/bin/python3", "-u", "/usr/bin/patroni", "p.yml"]), Some("patroni"));
+        assert_eq!(of(&["/usr/sbin/pacemakerd"]), Some("pacemakerd"));
+        assert_eq!(of(&["vim", "/etc/patroni"]), None);
+        assert_eq!((of(&["python3"]), of(&[""])), (None, None), "the kernel's have no words");
+    }
+
+    /// After a boot PostgreSQL ran before Surus did, as a primary beside the leader. Source: patroni/patroni#1881,
+    /// hapostgres/pg_auto_failover#904.
+    #[test]
+    fn debians_start_is_found_by_the_data_directory() {
+        let etc = tempfile::tempdir().expect("a directory");
+        let make = |name: &str, data_dir: &str| {
+            let cluster = etc.path().join("16").join(name);
+            fs::create_dir_all(&cluster).expect("made");
+            let text = format!("data_directory = '{data_dir}'\t# where it lies\n");
+            fs::write(cluster.join("postgresql.conf"), text).expect("written");
+            cluster.join("start.conf")
+        };
+        let (own, _) = (make("main", "/d/main"), make("other", "/d/other"));
+        let found = || start_conf(etc.path(), "/d/main".as_ref(), Files::of(None));
+        assert_eq!(found(), Some(own.clone()), "a missing file is `auto`");
+        for (text, starts) in [("# manual\nauto # yes\n", true), ("manual\n", false)] {
+            fs::write(&own, text).expect("written");
+            assert_eq!(found(), starts.then(|| own.clone()), "{text}");
+        }
+        assert_eq!(start_conf(&etc.path().join("absent"), "/d".as_ref(), Files::of(None)), None);
+    }
+}

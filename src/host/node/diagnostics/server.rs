@@ -1,0 +1,80 @@
+//! Facts for `doctor` that the running PostgreSQL and its files have.
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use surus_pure::config::overridden;
+use surus_pure::postgres::version::{Feature, Version};
+
+/// Limit for PostgreSQL to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// A standby leaves archiving to its leader, and keeps the figures of the time when it led itself.
+const REFUSED_WAL: &str = "SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver
+    WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
+    AND (pg_catalog.current_setting('archive_mode') = 'always'
+        OR pg_catalog.current_setting('archive_mode') = 'on' AND NOT pg_catalog.pg_is_in_recovery())";
+
+/// The databases that were made with another version of their collation than this host has.
+const OTHER_COLLATIONS: &str = "SELECT pg_catalog.string_agg(datname, ', ' ORDER BY datname)
+    FROM pg_catalog.pg_database WHERE datallowconn
+    AND datcollversion <> pg_catalog.pg_database_collation_actual_version(oid)";
+
+/// Lists the rules that admit clients without authentication, including those of included files.
+const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' ', type,
+        pg_catalog.array_to_string(database, ','), pg_catalog.array_to_string(user_name, ','),
+        address, '(line ' || line_number || ')'), '; ')
+    FROM pg_catalog.pg_hba_file_rules WHERE auth_method = 'trust'";
+
+/// The answers; without any while PostgreSQL does not run.
+#[derive(Default)]
+pub struct ServerFacts {
+    /// Name of the WAL file that the archive refused last; `None`: it has taken one since.
+    pub refused_wal: Option<String>,
+    /// The databases that were made with another version of their collation; `None`: there is none.
+    pub other_collations: Option<String>,
+    /// Parameters of the dynamic configuration that do not count here, each with the place of the value that does.
+    pub overridden: Vec<String>,
+}
+
+/// Asks a server that runs.
+pub async fn ask(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
+    let Some(server) = running else { return ServerFacts::default() };
+    let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
+    let collations = async {
+        if !Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
+            return None;
+        }
+        answer(server, OTHER_COLLATIONS).await
+    };
+    let (refused_wal, other_collations, overridden) =
+        tokio::join!(answer(server, REFUSED_WAL), collations, overridden_here(context, server));
+    ServerFacts { refused_wal, other_collations, overridden }
+}
+
+/// Returns the `trust` rules of a running server; the text is empty if there are none.
+pub(crate) async fn trust_rules(running: Option<&Server>) -> Option<Result<String, String>> {
+    let server = running?;
+    let query = async {
+        let session = server.session("Surus doctor").await.map_err(|error| error.to_string())?;
+        let rules = session.value(TRUST_RULES).await.map_err(|error| error.to_string())?;
+        Ok(rules.unwrap_or_default())
+    };
+    Some(timeout(ANSWER_MAX, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
+}
+
+async fn answer(server: &Server, query: &str) -> Option<String> {
+    let asking = async {
+        let session = server.session("Surus doctor").await.ok()?;
+        session.value(query).await.ok()?
+    };
+    timeout(ANSWER_MAX, asking).await.ok()?
+}
+
+async fn overridden_here(context: &NodeContext, server: &Server) -> Vec<String> {
+    let Ok(own) = context.postgresql() else { return Vec::new() };
+    let auto_conf = server.auto_conf().await.unwrap_or_default();
+    overridden(&own, &context.dynamic(), &auto_conf)
+}

@@ -1,0 +1,305 @@
+//! The cycle: computes the situation on every change and at least once in `loop_wait`, and sends it
+//! to the node's flow. Also runs the housekeeping, once in `loop_wait`.
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Recipient;
+use jiff::Timestamp;
+use tokio::sync::watch;
+
+use crate::node::archive::{history_files, pending_wal};
+use crate::node::config_files;
+use crate::node::diagnostics::certificate_expiry;
+use crate::node::flow_actor::SituationChanged;
+use crate::node::health::monitor;
+use crate::node::hooks::callbacks;
+use crate::node::maintenance::patroni_dynamic_json;
+use crate::node::slots::{logical, physical, synchronized};
+use crate::node::standby::{paused_replay, streaming_check};
+use crate::node::{NodeContext, watchdog};
+use crate::operations::guard;
+use crate::os::clock;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::schedule::is_stale;
+use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::operation::Method;
+use surus_pure::patroni::pause::second_primaries;
+use surus_pure::patroni::restart::{self, STARTED};
+use surus_pure::view::View;
+
+/// Pause before a scheduled restart that is due looks again for the facts about the server.
+const FACTS_AGAIN_MS: u64 = 200;
+
+/// Runs the cycles until the node's flow has ended.
+pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
+    let (node, mut view) = (node.into(), context.view.clone());
+    let mut pulse_at = clock::now();
+    context.seen.borrow_mut().started_at = Some(pulse_at);
+    while !context.is_over.get() {
+        view.mark_unchanged();
+        refresh_dynamic(&context);
+        run_scheduled_restart(&context);
+        send_situation(&context, &node);
+        if clock::now() >= pulse_at || context.wake.housekeeping.replace(false) {
+            pulse_at = clock::now() + context.dynamic().loop_wait_ms;
+            tokio::select! {
+                () = pulse(&context) => {}
+                never = follow_view(&context, &node, view.clone()) => match never {},
+            }
+        }
+        let nap = Duration::from_millis(next_wake(&context, pulse_at));
+        tokio::select! {
+            changed = view.changed() => if changed.is_err() { return },
+            () = context.wake.cycle.notified() => {}
+            () = tokio::time::sleep(nap) => {}
+        }
+    }
+}
+
+fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>) {
+    callbacks::adopted(context);
+    callbacks::gave_up(context);
+    watchdog::keep_watchdog(context, false);
+    node.do_send(SituationChanged(Arc::new(situation(context))));
+}
+
+/// Sends the situation of each new view while the housekeeping waits for PostgreSQL or a disk: a grant does not wait
+/// with it. A new configuration does, and all after it: the housekeeping goes by one.
+async fn follow_view(
+    context: &Rc<NodeContext>,
+    node: &Recipient<SituationChanged>,
+    mut view: watch::Receiver<Arc<View>>,
+) -> Infallible {
+    let is_in_force = || context.seen.borrow().versions.dynamic == config_version(&context.view());
+    while view.changed().await.is_ok() && is_in_force() {
+        send_situation(context, node);
+    }
+    std::future::pending().await
+}
+
+/// `None`: the cluster has no configuration yet.
+fn config_version(view: &View) -> Option<u64> {
+    view.cluster.config.as_ref().map(|_| view.cluster.config_version)
+}
+
+/// Milliseconds until the next cycle: until the housekeeping, the lease's deadline, the expiry of
+/// a report or a scheduled restart, whichever comes first; at least 1.
+fn next_wake(context: &NodeContext, pulse_at: u64) -> u64 {
+    let now = clock::now();
+    let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
+    let pulse_at = expiry.map_or(pulse_at, |at| at.min(pulse_at));
+    let deadline = context.view().lease.deadline.filter(|at| *at > now);
+    let next = deadline.map_or(pulse_at, |at| at.min(pulse_at)).saturating_sub(now);
+    restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)
+}
+
+async fn pulse(context: &Rc<NodeContext>) {
+    monitor::watch_data(context).await;
+    follow_configuration(context).await;
+    monitor::keep_pending_restart(context).await;
+    // First: a slot that is dropped while it is named would hold up every consumer.
+    synchronized::keep_awaited_slots(context).await;
+    physical::keep_slots(context).await;
+    logical::keep_logical_slots(context);
+    paused_replay::keep_replaying(context).await;
+    history_files::keep_histories(context);
+    pending_wal::keep_offering(context);
+    monitor::keep_log_short(context);
+    streaming_check::ask_upstream(context);
+    guard::replace_dead_guard(context).await;
+    guard::keep_noted(context).await;
+    watchdog::keep_watchdog(context, true);
+    if let Some(found) = new_second_primaries(context) {
+        tracing::error!(
+            "runs as a primary beside the leader, and what it commits is in no other copy: {found}"
+        );
+    }
+    context.publish();
+    certificate_expiry::warn_of_ends(context);
+    context.log_sentence();
+}
+
+/// The primaries beside the leader, if they are others than before. In a pause nothing is done about one that was
+/// made by hand; a person has to know of it.
+fn new_second_primaries(context: &NodeContext) -> Option<String> {
+    let found = context.with_snapshot(|look| {
+        let found: Vec<_> = second_primaries(look).iter().map(ToString::to_string).collect();
+        found.join(", ")
+    });
+    let known = &mut context.seen.borrow_mut().upkeep.second_primaries;
+    let before = std::mem::replace(known, found.clone());
+    (!found.is_empty() && found != before).then_some(found)
+}
+
+/// Puts the replicated configuration into force for the decisions that follow.
+pub fn refresh_dynamic(context: &Rc<NodeContext>) {
+    let view = context.view();
+    let version = config_version(&view);
+    if context.seen.borrow().versions.dynamic == version {
+        return;
+    }
+    context.seen.borrow_mut().versions.dynamic = version;
+    let mut dynamic = view.cluster.dynamic();
+    if context.config().refuses_commands {
+        dynamic.refuse_commands();
+    }
+    for warning in &dynamic.warnings {
+        tracing::warn!(warning, "dynamic configuration");
+    }
+    let resumes = context.dynamic().pause && !dynamic.pause;
+    context.dynamic.send_replace(Arc::new(dynamic));
+    if resumes && let Err(problem) = watchdog::change_watchdog(context) {
+        tracing::error!(%problem, "leads on without its watchdog after the pause");
+    }
+    context.wake.housekeeping.set(true);
+}
+
+async fn follow_configuration(context: &Rc<NodeContext>) {
+    let version = context.seen.borrow().versions.dynamic;
+    // While the cluster is created its configuration is left alone, and put into force afterwards.
+    let is_applied = context.seen.borrow().versions.applied == version;
+    let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
+    if is_applied && !config_files::left_archive_is_over(context) || context.is_creating() {
+        return;
+    }
+    match config_files::apply_configuration(context, false).await {
+        Ok(()) => {
+            context.seen.borrow_mut().versions.applied = version;
+            if let Err(problem) = patroni_dynamic_json::keep(context).await {
+                context.warn_once(&format!("a copy for Patroni is not kept: {problem}"));
+            }
+        }
+        // Tried again with the next housekeeping.
+        Err(problem) => {
+            context.warn_once(&format!("the configuration could not be applied: {problem}"));
+        }
+    }
+    context.wake.cycle.notify_one();
+}
+
+/// Runs the scheduled restart when it is due. One whose time came in a pause, or long ago, is dropped: the
+/// operator does not expect it any more.
+fn run_scheduled_restart(context: &Rc<NodeContext>) {
+    if restart_due_in_ms(context) != Some(0) {
+        return;
+    }
+    let Some(schedule) = context.asked.scheduled_restart.borrow_mut().take() else { return };
+    let stale = time_of(&schedule)
+        .is_some_and(|at| is_stale(at, Timestamp::now(), context.dynamic().loop_wait_ms));
+    if stale || context.view().cluster.is_paused() {
+        let why = if stale { "is long overdue" } else { "came due in a pause" };
+        tracing::warn!(%schedule, "the scheduled restart {why}: it is dropped");
+        let at = schedule["schedule"].as_str().unwrap_or_default();
+        context.seen.borrow_mut().remarks.drops("restart", at, why, clock::now());
+        context.wake.poll.notify_one();
+        return;
+    }
+    if was_restarted(context, &schedule) {
+        tracing::info!(%schedule, "PostgreSQL was started anew since: the scheduled restart is dropped");
+        context.wake.poll.notify_one();
+        return;
+    }
+    let wanted = restart::of_schedule(&schedule);
+    if context.with_snapshot(|look| restart::applies(&wanted, look)) {
+        context.seen.borrow_mut().restart_timeout_ms = wanted.timeout_ms;
+        context.asked.requests.borrow_mut().restart = true;
+        context.wake.cycle.notify_one();
+    } else {
+        tracing::info!(%schedule, "the scheduled restart's conditions are not met: not restarted");
+    }
+    context.wake.poll.notify_one();
+}
+
+fn was_restarted(context: &NodeContext, schedule: &serde_json::Value) -> bool {
+    let seen = context.seen.borrow();
+    let now = seen.server.sql.as_ref().map(|sql| sql.postmaster_start_time.as_str());
+    schedule[STARTED].as_str().zip(now).is_some_and(|(then, now)| then != now)
+}
+
+/// Milliseconds until the scheduled restart, 0 if it is overdue; `None`: none is scheduled.
+fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
+    let schedule = context.asked.scheduled_restart.borrow();
+    let (at, now) = (time_of(schedule.get()?)?, Timestamp::now());
+    let left_ms = u64::try_from(at.as_millisecond() - now.as_millisecond()).unwrap_or(0);
+    let server = &context.seen.borrow().server;
+    // After the daemon's own start it is not known at once which server runs.
+    let is_unknown =
+        server.postmaster_alive && server.sql.is_none() && server.sql_failure.is_none();
+    let waits = is_unknown && !is_stale(at, now, context.dynamic().loop_wait_ms);
+    Some(if waits { left_ms.max(FACTS_AGAIN_MS) } else { left_ms })
+}
+
+fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
+    schedule.get("schedule")?.as_str()?.parse().ok()
+}
+
+/// The present situation of this node.
+pub fn situation(context: &NodeContext) -> Situation {
+    let view = context.view();
+    let dynamic = context.dynamic();
+    let settings = context.settings();
+    let own = own_facts(context, &view);
+    let mut heard: BTreeMap<RaftId, &Facts> =
+        view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect();
+    heard.insert(context.id, &own);
+    let now = clock::now();
+    let live = view.lease.held && view.lease.deadline.is_some_and(|at| now < at);
+    let (alive, gone, back) = {
+        let seen = context.seen.borrow();
+        (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
+    };
+    let started_at = context.seen.borrow().started_at;
+    Situation::compute(Sources {
+        own: context.id,
+        copy: own.copy,
+        cluster: &view.cluster,
+        dynamic: &dynamic,
+        settings: &settings,
+        live_epoch: live.then_some(view.lease.epoch),
+        heard: &heard,
+        silent: context.reports(&view).silent(&view.cluster, started_at),
+        disconnected: view.raft.disconnected().collect(),
+        requests: context.asked.requests.borrow().clone(),
+        methods: methods(context),
+        postmaster_alive: alive,
+        data_is_gone: gone,
+        data_is_back: back,
+        guard: context.guarding.process.borrow().as_ref().and_then(|guard| guard.armed()),
+        now,
+        wall_clock: Timestamp::now(),
+        another_can_lead: view.another_can_lead,
+        is_returning: view.is_returning,
+    })
+}
+
+/// The facts about this node, with what only the consensus knows of them.
+fn own_facts(context: &NodeContext, view: &View) -> Facts {
+    let mut own = context.facts(0);
+    let kept = view.facts.get(&context.id).and_then(|heard| heard.facts.sql.as_ref());
+    if let (Some(sql), Some(kept)) = (&mut own.sql, kept) {
+        sql.remember_waits(kept);
+    }
+    own
+}
+
+fn methods(context: &NodeContext) -> Vec<Method> {
+    let (config, dynamic) = (context.config(), context.dynamic());
+    let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
+    let plain = |m: surus_pure::config::ReplicaMethod| Method {
+        name: m.name,
+        keep_data: m.keep_data,
+        no_leader: m.no_leader,
+    };
+    methods.unwrap_or_default().into_iter().map(plain).collect()
+}
+
+#[cfg(test)]
+mod housekeeping_tests;
+#[cfg(test)]
+mod scheduled_restart_tests;
+#[cfg(test)]
+mod tests;

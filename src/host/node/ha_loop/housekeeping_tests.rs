@@ -1,0 +1,167 @@
+//! The parts of a cycle and of its housekeeping, each by what it leaves: one that is not begun any more fails nothing
+//! else.
+use actix::AsyncContext;
+
+use super::*;
+use crate::guard::deadline::lock;
+use crate::guard::{Guard, GuardHandle};
+use crate::node::diagnostics::certificate_expiry::Warned;
+use crate::node::flow_actor::FlowActor;
+use crate::node::testing::{MadeUp, within};
+use surus_pure::cluster::slots::Orphans;
+use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+use surus_pure::flow::node::State;
+use surus_pure::postgres::state::Role;
+
+/// A primary whose standby n2 streams by a slot, and which has one that no member claims.
+fn leads(node: &MadeUp) {
+    node.lease(1);
+    node.context.seen.borrow_mut().node_state = Some(State::Leading);
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    let slot = |name: &str, active: bool| Slot {
+        name: name.into(),
+        physical: true,
+        active,
+        ..Slot::default()
+    };
+    let cdc = Slot { name: "cdc".into(), failover: true, ..Slot::default() };
+    let slots = vec![slot("n2", true), slot("old", false), cdc];
+    let (application_name, state) = (String::from("n2"), String::from("streaming"));
+    let replication = vec![Walsender { application_name, state, ..Walsender::default() }];
+    let conf_load_time = String::from("then");
+    node.answer(SqlFacts { timeline: 2, slots, replication, conf_load_time, ..Default::default() });
+    node.hear(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
+}
+
+/// Nothing else shows for days that a part is left out.
+#[actix::test]
+async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
+    let node = MadeUp::new("");
+    node.install_programs();
+    leads(&node);
+    node.context.seen.borrow_mut().versions.dynamic = Some(3);
+    node.context.seen.borrow_mut().settings.loaded = String::from("before");
+    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    node.see(|view| view.raft.certificate_ends_at = Some(1));
+    pulse(&node.context).await;
+    assert!(node.context.guarding.missing_since.get().is_some(), "it has no guard");
+    let seen = node.context.seen.borrow();
+    assert!(seen.upkeep.certificates != Warned::default(), "one has ended");
+    assert!(seen.server.data_is_gone, "there are none");
+    assert_eq!(seen.versions.applied, Some(3));
+    assert_eq!(seen.settings.loaded, "", "it was asked for settings that wait, and is again");
+    assert!(seen.upkeep.orphans != Orphans::default(), "no member claims `old`");
+    assert!(seen.upkeep.histories.of.0 == 2 && seen.upkeep.offer_at > 0, "the archive");
+    let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
+    let conf = conf.expect("it was written for the consumers of `cdc`");
+    assert!(conf.contains("synchronized_standby_slots = 'n2'"), "{conf}");
+}
+
+/// The disk was full when it was started. The next life of the daemon would not find it, and PostgreSQL would be ended.
+#[actix::test]
+async fn the_housekeeping_tries_again_to_note_a_guard() {
+    let node = MadeUp::new("");
+    let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+    *node.context.guarding.process.borrow_mut() = Some(guard);
+    pulse(&node.context).await;
+    let warned = node.context.seen.borrow().warned.clone();
+    assert!(warned.starts_with("the guard cannot be noted"), "{warned}");
+}
+
+#[actix::test]
+async fn the_housekeeping_tries_again_to_open_a_watchdog() {
+    let node = MadeUp::with_watchdog();
+    leads(&node);
+    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    watchdog::keep_watchdog(&node.context, true);
+    let is_open = || lock(&node.context.guarding.deadline).watchdog.is_some();
+    assert!(!is_open(), "nothing reads it");
+    let _held = node.read_watchdog();
+    pulse(&node.context).await;
+    assert!(is_open());
+}
+
+/// Half the time between two housekeepings of the test below.
+const SOON: Duration = Duration::from_secs(60);
+
+/// The one of its last life counts on, and would reset the machine before the next housekeeping.
+#[actix::test]
+async fn a_new_leader_opens_its_watchdog_with_the_next_cycle() {
+    let node = MadeUp::with_watchdog();
+    let _held = node.read_watchdog();
+    node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
+    lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
+    let flow = actix::Context::<FlowActor>::new().address();
+    actix::spawn(run_cycles(node.context.clone(), flow));
+    let seen = &node.context.seen;
+    let is_over = within(SOON, || !seen.borrow().shown.sentence.is_empty()).await;
+    assert!(is_over, "the housekeeping ends");
+    node.lease(1);
+    assert!(within(SOON, || lock(&node.context.guarding.deadline).watchdog.is_some()).await);
+}
+
+#[actix::test]
+async fn the_housekeeping_of_a_standby_leaves_nothing_out() {
+    let node = MadeUp::new("");
+    node.lease(2);
+    node.context.seen.borrow_mut().node_state = Some(State::Following);
+    let log = node.context.server().expect("it has one").log_path();
+    let file = std::fs::File::create(&log).expect("made");
+    file.set_len(1 << 30).expect("a file with a hole");
+    let replication_state = Some(String::from("streaming"));
+    let sql = SqlFacts { replication_state, in_recovery: true, ..SqlFacts::default() };
+    node.answer(SqlFacts { replay_paused: true, ..sql });
+    pulse(&node.context).await;
+    let warned = node.context.seen.borrow().warned.clone();
+    assert!(warned.starts_with("cannot see why replay is paused"), "{warned}");
+    assert!(node.context.seen.borrow().upkeep.streamed, "its upstream is watched");
+    assert!(!node.context.local.borrow().sentence.is_empty(), "REST is told what is seen now");
+    while node.context.seen.borrow().upkeep.shortens_log {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(std::fs::metadata(log).expect("it is there").len(), 0);
+}
+
+/// One that holds the leader's address would keep it, or never take it.
+#[actix::test]
+async fn each_cycle_sees_whether_scripts_know_the_role() {
+    let node = MadeUp::new("");
+    leads(&node);
+    node.context.seen.borrow_mut().shown.role = Role::Primary;
+    node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+    let flow = actix::Context::<FlowActor>::new().address();
+    actix::spawn(run_cycles(node.context.clone(), flow));
+    let seen = &node.context.seen;
+    let knows = |role: Role| {
+        within(Duration::from_secs(30), move || seen.borrow().called.role == Some(role))
+    };
+    assert!(knows(Role::Primary).await, "it was here before the daemon");
+    seen.borrow_mut().server = Default::default();
+    node.lease(2);
+    // Another test sees whether a change in the middle of the housekeeping brings the next cycle.
+    node.context.wake.cycle.notify_one();
+    assert!(knows(Role::Demoted).await, "another one leads");
+}
+
+/// A subscription creates its slot without any change to the cluster's configuration.
+#[actix::test]
+async fn standby_enables_slot_synchronization_when_leader_gets_failover_slot() {
+    let node = MadeUp::new("");
+    node.install_programs();
+    node.install("postgres", "echo 'postgres (PostgreSQL) 17.1'");
+    node.lease(2);
+    node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+    let (context, server) = (&node.context, node.context.server().expect("a server"));
+    let source = surus_pure::operation::Source::default();
+    let write = async || config_files::write_standby_files(context, &server, &source).await;
+    let is_missing = || logical::synchronization::is_worker_missing(context);
+    write().await.expect("written");
+    assert!(!is_missing());
+    let slots = vec![Slot { name: "sub".into(), failover: true, ..Slot::default() }];
+    let sql = Some(SqlFacts { slots, ..SqlFacts::default() });
+    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    assert!(is_missing());
+    write().await.expect("written");
+    assert!(!is_missing());
+}

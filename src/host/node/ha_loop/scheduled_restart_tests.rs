@@ -1,0 +1,62 @@
+//! Scheduled restarts, as a cycle carries them out.
+use serde_json::json;
+
+use super::*;
+use crate::node::testing::MadeUp;
+use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::cluster::state::Pause;
+
+/// An operator who has paused, or restarted PostgreSQL since, does not expect it any more.
+/// Spec: SD-10.
+#[actix::test]
+async fn a_scheduled_restart_is_for_the_server_of_then() {
+    let node = MadeUp::new("");
+    let postmaster_start_time = String::from("now");
+    node.answer(SqlFacts { postmaster_start_time, ..SqlFacts::default() });
+    let restarts = |late_ms: i64, of: &str, paused: bool| {
+        let at = Timestamp::from_millisecond(Timestamp::now().as_millisecond() - late_ms);
+        let mut schedule = json!({"schedule": at.expect("a time").to_string(), "timeout": 7});
+        schedule[STARTED] = of.into();
+        node.context.asked.scheduled_restart.borrow_mut().set(schedule);
+        node.see(|view| view.cluster.pause = paused.then(Pause::default));
+        node.context.asked.requests.borrow_mut().restart = false;
+        run_scheduled_restart(&node.context);
+        node.context.asked.requests.borrow().restart
+    };
+    assert!(restarts(10, "now", false));
+    assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(7_000));
+    assert!(!restarts(10, "now", true), "a pause");
+    assert!(!restarts(10, "before", false), "it was started since");
+    let told = || node.context.facts(0).remarks;
+    assert!(told()[0].ends_with("came due in a pause, and was dropped"), "{:?}", told());
+    assert!(!restarts(3_600_000, "now", false), "it is long overdue");
+    assert!(told()[0].ends_with("is long overdue, and was dropped"), "{:?}", told());
+    assert_eq!(restart_due_in_ms(&node.context), None, "it was dropped");
+    assert!(!restarts(-60_000, "now", false), "its time has not come");
+    let due = restart_due_in_ms(&node.context).expect("it waits");
+    assert!((50_000..=60_000).contains(&due), "{due}");
+    let for_replicas = json!({"schedule": Timestamp::now().to_string(), "role": "replica"});
+    node.context.asked.scheduled_restart.borrow_mut().set(for_replicas);
+    run_scheduled_restart(&node.context);
+    assert_eq!(restart_due_in_ms(&node.context), None, "its time has come");
+    assert!(!node.context.asked.requests.borrow().restart, "this node is none");
+}
+
+#[actix::test]
+async fn a_scheduled_restart_waits_until_the_server_is_known() {
+    let node = MadeUp::new("");
+    let schedule = json!({"schedule": Timestamp::now().to_string()});
+    node.context.asked.scheduled_restart.borrow_mut().set(schedule);
+    assert_eq!(restart_due_in_ms(&node.context), Some(0));
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    assert_eq!(restart_due_in_ms(&node.context), Some(FACTS_AGAIN_MS));
+    node.answer(SqlFacts::default());
+    assert_eq!(restart_due_in_ms(&node.context), Some(0));
+    node.context.seen.borrow_mut().server.sql = None;
+    node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
+    assert_eq!(restart_due_in_ms(&node.context), Some(0), "it runs, and refuses our login");
+    node.context.seen.borrow_mut().server.sql_failure = None;
+    let old = json!({"schedule": "2020-01-01T00:00:00Z"});
+    node.context.asked.scheduled_restart.borrow_mut().set(old);
+    assert_eq!(restart_due_in_ms(&node.context), Some(0), "it is dropped in any case");
+}

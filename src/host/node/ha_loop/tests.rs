@@ -1,0 +1,309 @@
+use super::*;
+use crate::guard::deadline::lock;
+use crate::guard::watchdog_device::Watchdog;
+use crate::node::flow_actor::FlowActor;
+use crate::node::testing::{MadeUp, within};
+use crate::postgres::testing::{Process, listening};
+use actix::AsyncContext;
+use serde_json::json;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::{FailoverRequest, Pause};
+use surus_pure::config;
+use surus_pure::flow::node::State;
+use surus_pure::node::situation::LeaseStatus;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::state::PgState;
+use surus_pure::view::{Heard, PeerView};
+
+/// True when the housekeeping runs within this time.
+async fn is_kept(node: &MadeUp, ms: u64) -> bool {
+    node.context.wake.cycle.notify_one();
+    let seen = &node.context.seen;
+    seen.borrow_mut().shown.sentence.clear();
+    within(Duration::from_millis(ms), || !seen.borrow().shown.sentence.is_empty()).await
+}
+
+/// Else slots and configuration would be seen to never, or without a pause.
+#[actix::test]
+async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
+    let node = MadeUp::new("");
+    node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
+    let flow = actix::Context::<FlowActor>::new().address();
+    let cycles = actix::spawn(run_cycles(node.context.clone(), flow));
+    // Without a reason it would run after two minutes.
+    assert!(is_kept(&node, 60_000).await, "at once");
+    assert!(!is_kept(&node, 100).await, "only a cycle");
+    node.context.wake.housekeeping.set(true);
+    node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 50);
+    assert!(is_kept(&node, 60_000).await, "it is due");
+    assert!(!node.context.wake.housekeeping.get(), "once");
+    assert!(is_kept(&node, 60_000).await, "again and again");
+    node.context.is_over.set(true);
+    node.context.wake.cycle.notify_one();
+    tokio::time::timeout(Duration::from_secs(30), cycles).await.expect("it ends").expect("well");
+}
+
+/// Another leader, or a pause, would be known ten seconds later.
+#[actix::test]
+async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
+    let node = MadeUp::new("");
+    node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
+    let (listener, login) = listening().await;
+    node.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+    node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
+    let flow = actix::Context::<FlowActor>::new().address();
+    actix::spawn(run_cycles(node.context.clone(), flow));
+    let asked = listener.accept().await.expect("PostgreSQL is asked for its settings");
+    node.see(|view| {
+        view.cluster.config = Some(json!({"ttl": 40}));
+        view.cluster.config_version = 7;
+    });
+    drop((asked, listener));
+    let is_known = || node.context.dynamic().ttl_ms == 40_000;
+    assert!(within(Duration::from_secs(60), is_known).await, "it waits for the next housekeeping");
+}
+
+/// The newest reserved timeline of the situations that it was sent.
+struct Flow(Rc<std::cell::Cell<u32>>);
+
+impl actix::Actor for Flow {
+    type Context = actix::Context<Flow>;
+}
+
+impl actix::Handler<SituationChanged> for Flow {
+    type Result = ();
+    fn handle(&mut self, sent: SituationChanged, _: &mut actix::Context<Flow>) {
+        self.0.set(sent.0.cluster.reserved_timeline);
+    }
+}
+
+/// With twenty slots a promotion began a tenth of a second late, and on a slow disk seconds.
+#[actix::test]
+async fn a_grant_does_not_wait_for_the_housekeeping() {
+    let node = MadeUp::new("");
+    let (listener, login) = listening().await;
+    node.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+    node.answer(SqlFacts { conf_load_time: "then".into(), ..SqlFacts::default() });
+    node.context.seen.borrow_mut().shown.sentence.clear();
+    let told = Rc::<std::cell::Cell<u32>>::default();
+    actix::spawn(run_cycles(node.context.clone(), actix::Actor::start(Flow(told.clone()))));
+    let _asked = listener.accept().await.expect("PostgreSQL is asked for its settings");
+    node.see(|view| view.cluster.timeline = 7);
+    assert!(within(Duration::from_secs(60), || told.get() == 7).await);
+    let is_kept = || !node.context.seen.borrow().shown.sentence.is_empty();
+    assert!(!is_kept(), "the housekeeping has ended first");
+    node.see(|view| (view.cluster.timeline, view.cluster.config) = (8, Some(json!({"ttl": 40}))));
+    assert!(within(Duration::from_secs(60), || told.get() == 8).await);
+    assert_eq!(node.context.dynamic().ttl_ms, 40_000, "it was judged by the one before");
+}
+
+#[actix::test]
+async fn a_configuration_waits_until_the_cluster_is_created() {
+    let node = MadeUp::new("");
+    node.context.seen.borrow_mut().versions.dynamic = Some(3);
+    let applied = async |state| {
+        node.context.seen.borrow_mut().node_state = Some(state);
+        follow_configuration(&node.context).await;
+        let applied = node.context.seen.borrow().versions.applied;
+        (applied, node.is_woken().await)
+    };
+    assert_eq!(applied(State::Initialising).await, (None, false));
+    assert_eq!(applied(State::Leading).await, (Some(3), true));
+    assert_eq!(applied(State::Leading).await, (Some(3), false), "it is in force");
+}
+
+/// The next housekeeping tries it again.
+#[actix::test]
+async fn a_configuration_that_could_not_be_applied_still_waits() {
+    let node = MadeUp::new("");
+    node.install("postgres", "exit 1");
+    let server = node.context.server().expect("it has one");
+    let _running = Process::start(&server, "postgres", "");
+    node.context.seen.borrow_mut().versions.dynamic = Some(3);
+    node.context.seen.borrow_mut().node_state = Some(State::Leading);
+    follow_configuration(&node.context).await;
+    assert_eq!(node.context.seen.borrow().versions.applied, None);
+}
+
+#[actix::test]
+async fn a_primary_beside_the_leader_is_told_once() {
+    let node = MadeUp::new("");
+    node.lease(1);
+    let sql = SqlFacts { system_identifier: "7".into(), ..SqlFacts::default() };
+    let primary = |raft_id| {
+        let state = PgState::Running;
+        let facts = Facts { raft_id, state, sql: Some(sql.clone()), ..Facts::default() };
+        (raft_id, Heard { facts: facts.into(), heard_at: clock::now() })
+    };
+    node.see(|view| view.facts = [primary(1), primary(2)].into());
+    assert_eq!(new_second_primaries(&node.context), None, "it is stopped at once");
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    let told = new_second_primaries(&node.context).expect("there is one");
+    assert!(told.contains("n2") && !told.contains("n1"), "{told}");
+    assert_eq!(new_second_primaries(&node.context), None, "it is known");
+    node.see(|view| view.cluster.pause = None);
+    assert_eq!(new_second_primaries(&node.context), None);
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(new_second_primaries(&node.context).is_some(), "in the next pause it is news again");
+}
+
+/// Else the open one would be closed under a leader at every change of the configuration.
+#[actix::test]
+async fn a_watchdog_is_opened_anew_at_the_end_of_a_pause_alone() {
+    let node = MadeUp::new("");
+    let device = node.dir.path().join("pipe");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
+    let reader = std::fs::OpenOptions::new().read(true).write(true).open(&device);
+    let driver = String::from("testing");
+    let config = config::Watchdog { driver, device, ..config::Watchdog::default() };
+    let mut version = 0;
+    let mut closes = |before: bool, after: bool| {
+        let watchdog = Watchdog::activate(&config, 30_000).expect("it is read");
+        lock(&node.context.guarding.deadline).watchdog = Some(watchdog);
+        node.configure(&json!({"pause": before}));
+        version += 1;
+        node.see(|view| {
+            view.cluster.config = Some(json!({"pause": after}));
+            view.cluster.config_version = version;
+        });
+        refresh_dynamic(&node.context);
+        lock(&node.context.guarding.deadline).watchdog.is_none()
+    };
+    assert!(closes(true, false) && !closes(false, false) && !closes(true, true));
+    drop(reader);
+}
+
+#[actix::test]
+async fn the_next_cycle_comes_with_whatever_is_first() {
+    let node = MadeUp::new("");
+    let now = clock::now();
+    let wakes = |pulse_in_ms: u64, deadline: Option<u64>| {
+        node.see(|view| view.lease.deadline = deadline);
+        next_wake(&node.context, now + pulse_in_ms)
+    };
+    let long = 50_000..=60_000;
+    assert!(long.contains(&wakes(60_000, None)), "the housekeeping");
+    assert!(long.contains(&wakes(60_000, Some(now.saturating_sub(1)))), "a lease that is over");
+    assert!((1..=9_000).contains(&wakes(60_000, Some(now + 9_000))), "the end of the lease");
+    assert!((1..=9_000).contains(&wakes(9_000, Some(now + 60_000))));
+    assert_eq!(wakes(0, None), 1);
+    let schedule = json!({"schedule": Timestamp::now().to_string()});
+    node.context.asked.scheduled_restart.borrow_mut().set(schedule);
+    assert_eq!(wakes(60_000, None), 1, "a scheduled restart");
+}
+
+/// Without it a standby would never count as one that holds everything.
+#[actix::test]
+async fn a_cycle_knows_since_when_commits_wait() {
+    let node = MadeUp::new("");
+    node.answer(SqlFacts::default());
+    let sql = Some(SqlFacts { waits_since: Lsn(7), ..SqlFacts::default() });
+    node.hear(Facts { raft_id: 1, sql, ..Facts::default() });
+    let own = own_facts(&node.context, &node.context.view());
+    assert_eq!(own.sql.map(|sql| sql.waits_since), Some(Lsn(7)));
+}
+
+#[actix::test]
+async fn each_version_of_the_configuration_is_put_into_force_once() {
+    let node = MadeUp::new("");
+    let ttl_ms = |version: u64, ttl_s: u64| {
+        node.see(|view| {
+            view.cluster.config = Some(json!({"ttl": ttl_s}));
+            view.cluster.config_version = version;
+        });
+        refresh_dynamic(&node.context);
+        node.context.dynamic().ttl_ms
+    };
+    assert_eq!((ttl_ms(3, 40), ttl_ms(3, 50), ttl_ms(4, 50)), (40_000, 40_000, 50_000));
+    assert!(node.context.wake.housekeeping.get());
+}
+
+/// Else every process that may write to the log could run programs here.
+#[actix::test]
+async fn a_node_that_refuses_commands_takes_none_from_the_log() {
+    for (word, taken) in [("accept", true), ("refuse", false)] {
+        let node = MadeUp::new(&format!("security: {{remote_commands: {word}}}\n"));
+        let config = json!({"postgresql": {"pre_promote": "script"}});
+        node.see(|view| view.cluster.config = Some(config));
+        refresh_dynamic(&node.context);
+        assert_eq!(node.context.settings().pre_promote.is_some(), taken, "{word}");
+    }
+}
+
+/// One that keeps the data must not find it removed, nor wait for a leader where it needs none.
+#[actix::test]
+async fn a_build_knows_what_its_methods_need() {
+    let tools = "  create_replica_methods: [delta, archive]\n  \
+            delta: {command: a, keep_data: true}\n  archive: {command: b, no_leader: true}\n";
+    let found = methods(&MadeUp::new(tools).context);
+    let found: Vec<_> = found.iter().map(|m| (&*m.name, m.keep_data, m.no_leader)).collect();
+    assert_eq!(found, [("delta", true, false), ("archive", false, true)]);
+}
+
+/// Where the remote is an archive, there is no server that `basebackup` could copy.
+#[actix::test]
+async fn a_standby_cluster_is_built_by_methods_of_its_own() {
+    let node = MadeUp::new("  archive: {command: b, no_leader: true}\n");
+    let section = json!({"restore_command": "c", "create_replica_methods": ["archive"]});
+    node.configure(&json!({"standby_cluster": section}));
+    let found = methods(&node.context);
+    let found: Vec<_> = found.iter().map(|m| (&*m.name, m.no_leader)).collect();
+    assert_eq!(found, [("archive", true)]);
+}
+
+/// Each of them decides whether this node leads on, gives way, or stops its PostgreSQL.
+#[actix::test]
+async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
+    let node = MadeUp::new("");
+    let told = || {
+        let Situation { policy, local, .. } = situation(&node.context);
+        let by_consensus = [policy.another_can_lead, policy.is_returning];
+        (by_consensus, [local.postmaster_alive, local.data_is_gone])
+    };
+    assert_eq!(told(), ([false, false], [false, false]));
+    node.see(|view| view.another_can_lead = true);
+    assert_eq!(told(), ([true, false], [false, false]));
+    node.see(|view| view.is_returning = true);
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    assert_eq!(told(), ([true, true], [true, false]));
+    node.context.seen.borrow_mut().server.data_is_gone = true;
+    assert_eq!(told(), ([true, true], [true, true]));
+    assert!(!situation(&node.context).local.data_is_back);
+    node.context.seen.borrow_mut().server.data_is_back = true;
+    assert!(situation(&node.context).local.data_is_back);
+    node.answer(SqlFacts { timeline: 3, ..SqlFacts::default() });
+    assert_eq!(situation(&node.context).local.timeline, 3, "by its own last poll");
+}
+
+#[actix::test]
+async fn a_lease_counts_until_its_deadline() {
+    let node = MadeUp::new("");
+    node.lease(1);
+    let live = |deadline| {
+        node.see(|view| view.lease.deadline = deadline);
+        matches!(situation(&node.context).lease, LeaseStatus::Mine { .. })
+    };
+    assert!(live(Some(clock::now() + 60_000)) && !live(Some(clock::now())) && !live(None));
+}
+
+/// It may be gone itself, and the leader would stop for it.
+#[actix::test]
+async fn nothing_is_handed_to_a_member_that_is_not_heard() {
+    let node = MadeUp::new("");
+    node.lease(1);
+    let sql = SqlFacts { in_recovery: true, system_identifier: "7".into(), ..SqlFacts::default() };
+    let candidate = |connected: bool, heard_at: u64| {
+        let (name, state) = (String::from("n2"), PgState::Running);
+        let sql = Some(sql.clone());
+        let facts = Facts { raft_id: 2, name, has_postgres: true, state, sql, ..Facts::default() };
+        node.see(|view| {
+            view.lease.deadline = Some(clock::now() + 60_000);
+            view.cluster.failover = Some(FailoverRequest::default());
+            view.facts = [(2, Heard { facts: facts.into(), heard_at })].into();
+            view.raft.peers = vec![PeerView { id: 2, connected, ..PeerView::default() }];
+        });
+        situation(&node.context).hand_over.expect("it is due").candidate
+    };
+    assert_eq!(candidate(true, clock::now()).as_deref(), Some("n2"));
+    assert_eq!((candidate(false, clock::now()), candidate(true, 0)), (None, None));
+}

@@ -1,0 +1,131 @@
+//! Notices a disk under the data directory that takes no writes any more: commits hang then, while
+//! reads and Surus's own questions are answered from memory.
+use std::process::Stdio;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::process::{Child, Command};
+
+use crate::node::NodeContext;
+use crate::node::health::hang_detector::{Part, watch};
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::datadir::external_dirs::DISK_PROBE;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Writes a block beside the WAL once in `loop_wait` while PostgreSQL runs.
+pub async fn watch_disk(context: Rc<NodeContext>) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(context.dynamic().loop_wait_ms)).await;
+        let runs = context.seen.borrow().server.postmaster_alive;
+        let Some(server) = context.server().ok().filter(|_| runs) else { continue };
+        match write_block(&server) {
+            Ok(writing) => {
+                let refused = watch(&context, Part::Disk, refusal(writing)).await;
+                let runs = context.seen.borrow().server.postmaster_alive;
+                if let Some(sentence) = refused.filter(|_| runs) {
+                    context.warn_once(&sentence);
+                }
+                // Its disk has just answered.
+                let fits = blocking(move || server.fits_a_segment()).await.unwrap_or(true);
+                context.seen.borrow_mut().server.lacks_segment = !fits;
+            }
+            Err(problem) => context.warn_once(&problem.to_string()),
+        }
+    }
+}
+
+/// A process of its own: a thread that waits for a disk would keep the daemon from ending.
+fn write_block(server: &Server) -> Result<Child, Problem> {
+    let mut command = Command::new("dd");
+    command.args(["if=/dev/zero", "bs=512", "count=1", "conv=fsync"]);
+    command.arg(format!("of={}/pg_wal/{DISK_PROBE}", server.data_dir.display()));
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).current_dir("/");
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+    if let Some(account) = &server.run_as {
+        command.uid(account.uid).gid(account.gid);
+    }
+    command.spawn().context("could not try the disk under the data directory")
+}
+
+/// The sentence for a disk that is full, read-only or broken; `None`: it took the block. Such a disk does not hang:
+/// PostgreSQL gets the same answer, and ends by itself where its WAL is concerned.
+async fn refusal(writing: Child) -> Option<String> {
+    let ended = writing.wait_with_output().await.ok()?;
+    let said = String::from_utf8_lossy(&ended.stderr);
+    let why = said.lines().next().map_or_else(|| ended.status.to_string(), str::to_owned);
+    let refuses = "the disk under the data directory refuses a write";
+    (!ended.status.success()).then(|| format!("{refuses}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::node::health::hang_detector::STEP;
+    use crate::node::testing::{MadeUp, within};
+    use surus_pure::cluster::sql_facts::SqlFacts;
+
+    /// Without a flush it would end in memory, however the disk is. /dev/null takes any write, and refuses a flush.
+    #[actix::test]
+    async fn the_block_that_is_tried_is_flushed() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        let probe = server.data_dir.join("pg_wal").join(DISK_PROBE);
+        std::os::unix::fs::symlink("/dev/null", probe).expect("a link");
+        let mut writing = write_block(&server).expect("it runs");
+        assert!(!writing.wait().await.expect("it ends").success());
+    }
+
+    /// A disk that was full, or mounted anew for reading only, counted as one that takes writes.
+    #[actix::test]
+    async fn a_disk_that_refuses_the_block_is_named() {
+        let node = MadeUp::new("");
+        let probe = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
+        std::fs::create_dir(probe).expect("a directory takes no block");
+        node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        actix::spawn(watch_disk(node.context.clone()));
+        let warned = || node.context.seen.borrow().warned.clone();
+        let is_named = || warned().contains("refuses a write") && warned().contains(DISK_PROBE);
+        assert!(within(Duration::from_secs(30), is_named).await, "{}", warned());
+    }
+
+    /// On full disks each member was chosen in turn, once a second: PostgreSQL ended in each promotion, and each cost a
+    /// timeline.
+    #[actix::test]
+    async fn a_standby_without_room_for_a_segment_is_not_chosen() {
+        let node = MadeUp::new("");
+        let segment = node.dir.path().join("data/pg_wal/000000010000000000000001");
+        let made = std::fs::File::create(&segment).and_then(|file| file.set_len(4 << 40));
+        made.expect("a file with a hole");
+        node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
+        let runs = |in_recovery: bool| {
+            let mut seen = node.context.seen.borrow_mut();
+            seen.server.postmaster_alive = true;
+            seen.server.sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
+        };
+        runs(true);
+        actix::spawn(watch_disk(node.context.clone()));
+        let is_told = || node.context.facts(0).disk_hangs;
+        assert!(within(Duration::from_secs(30), is_told).await, "it counts as one that may lead");
+        runs(false);
+        assert!(!is_told(), "a primary goes on in the segments that it has");
+        runs(true);
+        std::fs::remove_file(&segment).expect("it is there");
+        assert!(within(Duration::from_secs(30), || !is_told()).await, "there is room again");
+    }
+
+    #[actix::test]
+    async fn a_block_is_written_beside_the_wal_of_a_server_that_runs() {
+        let node = MadeUp::new("");
+        let block = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
+        node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
+        actix::spawn(watch_disk(node.context.clone()));
+        tokio::time::sleep(STEP).await;
+        assert!(!block.exists(), "none runs");
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        assert!(within(Duration::from_secs(30), || block.exists()).await, "nothing was written");
+    }
+}

@@ -1,0 +1,94 @@
+//! The disks that this node writes to: how much room they have, and how fast it gets less.
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rustix::fs::statvfs;
+
+use crate::node::NodeContext;
+use crate::os::fs::Files;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::config::Config;
+use surus_pure::doctor::{Disk, Trend};
+
+/// Time between two readings.
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// The free bytes of each disk, minute by minute; by the number of its device.
+pub type Room = BTreeMap<u64, Trend>;
+
+/// Notes once a minute how much room is left.
+pub async fn watch_room(context: Rc<NodeContext>) {
+    loop {
+        tokio::time::sleep(MINUTE).await;
+        note_room(&context).await;
+    }
+}
+
+/// Only while PostgreSQL runs: a copy that is made here fills the disk as well, and was known to fit.
+async fn note_room(context: &NodeContext) {
+    let (config, server) = (context.config(), context.server().ok());
+    let found = blocking(move || disks(&config, server.as_ref())).await.unwrap_or_default();
+    let seen = &mut *context.seen.borrow_mut();
+    if !seen.server.postmaster_alive {
+        return seen.room.clear();
+    }
+    for (device, disk) in found {
+        seen.room.entry(device).or_default().note(disk.free);
+    }
+}
+
+/// The disks, each once. Waits for them, however long they take.
+pub fn look(config: &Config, server: Option<&Server>, room: &Room) -> Vec<Disk> {
+    let found = disks(config, server).into_iter();
+    let fills = |device: u64| room.get(&device).map_or(0, Trend::falls);
+    found.map(|(device, disk)| Disk { fills: fills(device), ..disk }).collect()
+}
+
+fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
+    let data = server.map(|server| {
+        [("its data", server.data_dir.clone()), ("pg_wal", server.data_dir.join("pg_wal"))]
+    });
+    let places = data.into_iter().flatten();
+    let files = Files::of(server.and_then(|server| server.run_as.as_ref()));
+    let mut found: BTreeMap<u64, Disk> = BTreeMap::new();
+    for (name, dir) in places.chain([("raft.data_dir", config.raft.data_dir.clone())]) {
+        let dir = dir.as_path();
+        let seen = files.at(dir, || Ok((fs::metadata(dir)?.dev(), statvfs(dir)?)));
+        let Ok((device, room)) = seen else { continue };
+        let bytes = |blocks: u64| blocks.saturating_mul(room.f_frsize);
+        let used = room.f_blocks.saturating_sub(room.f_bfree);
+        let disk = found.entry(device).or_default();
+        (disk.free, disk.size) = (bytes(room.f_bavail), bytes(used.saturating_add(room.f_bavail)));
+        disk.holds.push(name);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::diagnostics::host;
+    use crate::node::testing::MadeUp;
+
+    /// Spec: CON-18.
+    #[actix::test]
+    async fn the_pace_at_which_a_disk_fills_is_known_while_postgresql_runs() {
+        let node = MadeUp::new("");
+        let readings = async |is_running| {
+            node.context.seen.borrow_mut().server.postmaster_alive = is_running;
+            note_room(&node.context).await;
+            node.context.seen.borrow().room.len()
+        };
+        assert_eq!([readings(true).await, readings(false).await], [1, 0], "a copy may be made");
+        assert_eq!(readings(true).await, 1);
+        let mut trend = Trend::default();
+        (0..=10).for_each(|minute| trend.note(1_000 - 7 * minute));
+        node.context.seen.borrow_mut().room.values_mut().for_each(|known| *known = trend.clone());
+        node.context.seen.borrow_mut().server.postmaster_alive = false;
+        assert_eq!(host::look(&node.context).await.disks[0].fills, 7);
+    }
+}

@@ -1,0 +1,89 @@
+//! Notices a part of PostgreSQL that hangs while the rest of it goes on.
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use surus_pure::cluster::promotion::hangs_since;
+use surus_pure::consensus::io::Input;
+
+/// Pause between two looks at an answer that has not come.
+pub const STEP: Duration = Duration::from_millis(250);
+
+/// The part whose answer is waited for.
+#[derive(Clone, Copy, Debug)]
+pub enum Part {
+    /// The disk under the data directory, which is to take a write.
+    Disk,
+    /// The postmaster, which is to answer a new client.
+    Postmaster,
+}
+
+/// Waits for this answer, and returns it. One that takes longer than the ttl is told to the consensus, which lets
+/// another member lead if one can.
+pub async fn watch<T>(context: &NodeContext, part: Part, answer: impl Future<Output = T>) -> T {
+    let begun = clock::now();
+    let mut answer = std::pin::pin!(answer);
+    loop {
+        if let Ok(answer) = tokio::time::timeout(STEP, answer.as_mut()).await {
+            note(context, part, false);
+            return answer;
+        }
+        if hangs_since(begun, context.dynamic().ttl_ms, clock::now()) {
+            note(context, part, true);
+        }
+    }
+}
+
+fn note(context: &NodeContext, part: Part, hangs: bool) {
+    let before = {
+        let mut seen = context.seen.borrow_mut();
+        let known = match part {
+            Part::Disk => &mut seen.server.disk_hangs,
+            Part::Postmaster => &mut seen.server.postmaster_hangs,
+        };
+        std::mem::replace(known, hangs)
+    };
+    if before == hangs {
+        return;
+    }
+    match (part, hangs) {
+        (Part::Disk, true) => tracing::error!("the disk under the data directory takes no writes"),
+        (Part::Disk, false) => {
+            tracing::info!("the disk under the data directory answers again");
+        }
+        (Part::Postmaster, true) => tracing::error!("the postmaster answers no new client"),
+        (Part::Postmaster, false) => {
+            tracing::info!("no new client waits for the postmaster any more");
+        }
+    }
+    context.feed_consensus(Input::Local(Box::new(context.facts(0))));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+
+    #[actix::test]
+    async fn a_part_hangs_once_an_answer_takes_longer_than_the_ttl() {
+        for (part, known) in [(Part::Disk, (true, false)), (Part::Postmaster, (false, true))] {
+            let node = MadeUp::new("");
+            let hangs = || {
+                let seen = node.context.seen.borrow();
+                (seen.server.disk_hangs, seen.server.postmaster_hangs)
+            };
+            for (ttl_ms, expected) in [(30_000, (false, false)), (100, known)] {
+                node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).ttl_ms = ttl_ms);
+                let watching = watch(&node.context, part, std::future::pending::<()>());
+                let watched = tokio::time::timeout(3 * STEP, watching).await;
+                assert!(watched.is_err() && hangs() == expected, "{part:?} {ttl_ms}");
+            }
+            watch(&node.context, part, std::future::ready(())).await;
+            assert_eq!(hangs(), (false, false), "{part:?} answers again");
+            let told = node.context.seen.borrow().serial;
+            assert_eq!(told, 2, "each change is told, and nothing else");
+        }
+    }
+}

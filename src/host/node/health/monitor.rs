@@ -1,0 +1,249 @@
+//! Polls PostgreSQL and publishes the facts.
+mod held_wal;
+mod pending_restart;
+mod postmaster;
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use crate::consensus::Word;
+use crate::node::NodeContext;
+use crate::node::health::second_primary;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::client::error::Refusal;
+use crate::postgres::client::session::Session;
+use crate::postgres::replication::status::Monitor;
+use surus_pure::cluster::reception::shared_position;
+use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::consensus::io::Input;
+use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::session_options::question_ms;
+use surus_pure::postgres::state::Role;
+
+pub use pending_restart::{keep_pending_restart, pending_restart};
+pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
+
+thread_local! {
+    /// The one monitoring connection of this thread; taken out while it is in use.
+    static MONITOR: RefCell<Option<Monitor>> = const { RefCell::new(None) };
+}
+
+/// The monitoring connection, for short questions that cannot wait for a login; `None`: there is none, or a poll waits
+/// for its answer.
+pub fn session() -> Option<Arc<Session>> {
+    MONITOR.with_borrow(|monitor| monitor.as_ref()?.session())
+}
+
+/// Polls once in `loop_wait` or [`POLL_MS_MAX`], at each request of the consensus, and after each change.
+pub async fn keep_polling(context: Rc<NodeContext>, mut words: mpsc::UnboundedReceiver<Word>) {
+    loop {
+        let pulse = Duration::from_millis(context.dynamic().loop_wait_ms.min(POLL_MS_MAX));
+        let asked = tokio::select! {
+            word = words.recv() => match word {
+                Some(first) => rounds(first, &mut words),
+                None => return,
+            },
+            () = context.wake.poll.notified() => BTreeSet::from([0]),
+            () = tokio::time::sleep(pulse) => BTreeSet::from([0]),
+        };
+        poll_for(&context, &asked).await;
+    }
+}
+
+/// The rounds of all questions that wait, each once: one poll that begins now answers them, and none
+/// stands behind the polls for others.
+fn rounds(first: Word, words: &mut mpsc::UnboundedReceiver<Word>) -> BTreeSet<u64> {
+    let waiting = std::iter::from_fn(|| words.try_recv().ok());
+    std::iter::once(first).chain(waiting).map(|Word::AskFresh(round)| round).collect()
+}
+
+/// Polls PostgreSQL once, if it runs, and publishes the facts. They carry the `round` of the
+/// consensus that asked for them; 0: none did.
+pub async fn poll(context: &Rc<NodeContext>, round: u64) {
+    poll_for(context, &BTreeSet::from([round])).await;
+}
+
+async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
+    let before = fingerprint(context);
+    if context.seen.borrow().server.postmaster_alive {
+        let ours = context.sync_names.borrow().is_some();
+        let number = context.seen.borrow_mut().server.looks.begin();
+        let mut answer = query(context).await;
+        if let Ok(sql) = &mut answer {
+            held_wal::count(context, sql).await;
+            sql.beside_on = second_primary::beside_on(context).await;
+            sql.left = left(context, sql).await;
+            sql.reception_stalled = is_reception_stalled(context, sql);
+            sql.names_are_ours = ours;
+            sql.names_from_the_start = context.seen.borrow().server.knows_from_the_start(sql);
+        }
+        note(context, number, answer);
+        second_primary::note_writes(context).await;
+    }
+    for round in rounds {
+        let facts = context.facts(*round);
+        context.feed_consensus(Input::Local(Box::new(facts)));
+    }
+    if fingerprint(context) != before {
+        context.wake.cycle.notify_one();
+    }
+}
+
+/// Compares a standby with its source: the leader, or the remote if this node leads a standby
+/// cluster.
+fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
+    let view = context.view();
+    let leader = view.cluster.lease.as_ref().filter(|lease| lease.holder != context.id);
+    let leader = leader.and_then(|lease| view.facts.get(&lease.holder)?.facts.sql.as_ref());
+    let mut seen = context.seen.borrow_mut();
+    let (position, source_end) = match leader {
+        Some(leader) => (shared_position(leader, sql, sql.position()), leader.position()),
+        None => (sql.position(), seen.remote.as_ref().map(|it| it.position).unwrap_or_default()),
+    };
+    let is_streaming = sql.streams_on(sql.timeline);
+    seen.server.reception.observe(clock::now(), is_streaming, position, source_end)
+        && sql.in_recovery
+}
+
+/// The switch at which the server's timeline left its parent; read once for each timeline and start, as another copy
+/// may have another one of the same number. A standby has the history before any WAL of a new one. Another thread reads
+/// it: this one is to tell of a disk that hangs.
+async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
+    let of = (sql.timeline, sql.postmaster_start_time.clone());
+    let known = context.seen.borrow().server.left.clone().filter(|(known, _)| *known == of);
+    if let Some((_, left)) = known {
+        return left;
+    }
+    let way = async {
+        let (server, timeline) = (context.server()?, sql.timeline);
+        blocking(move || server.own_history(timeline)).await?
+    };
+    let left = match way.await {
+        Ok(way) => way.and_then(|way| way.last().copied()),
+        Err(problem) => {
+            context.warn_once(&format!(
+                "cannot read where timeline {} began: {problem}",
+                sql.timeline
+            ));
+            return None;
+        }
+    };
+    context.seen.borrow_mut().server.left = Some((of, left));
+    left
+}
+
+/// Takes over the result of a poll, unless a later poll has ended before: operations and requests
+/// poll at the same time.
+fn note(context: &NodeContext, number: u64, answer: Answer) {
+    let standby = context.standby_role();
+    let mut seen = context.seen.borrow_mut();
+    if !seen.server.looks.is_news(number) {
+        return;
+    }
+    match &answer {
+        Ok(sql) => seen.shown.role = if sql.in_recovery { standby } else { Role::Primary },
+        Err((_, Some(in_recovery))) => {
+            seen.shown.role = if *in_recovery { standby } else { Role::Primary }
+        }
+        Err(_) => {}
+    }
+    let alive = seen.server.postmaster_alive;
+    let failure = answer.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
+    match change(seen.server.sql_failure.as_ref(), failure.as_ref(), answer.is_ok()) {
+        Some(Change::Denied(text)) => tracing::error!(
+            "PostgreSQL refuses Surus's own login: {text}; check postgresql.authentication.superuser and \
+             pg_hba.conf"
+        ),
+        Some(Change::Failed(text)) => {
+            tracing::warn!("PostgreSQL answers Surus's own questions with an error: {text}");
+        }
+        Some(Change::Ended) => tracing::info!("PostgreSQL answers Surus's own questions again"),
+        None => {}
+    }
+    seen.server.sql_failure = failure;
+    seen.server.sql = answer.ok().filter(|_| alive);
+}
+
+/// A change of the failure, with its text.
+#[derive(Debug, PartialEq, Eq)]
+enum Change<'a> {
+    /// Surus's own login is refused.
+    Denied(&'a str),
+    Failed(&'a str),
+    Ended,
+}
+
+fn change<'a>(
+    before: Option<&SqlFailure>,
+    now: Option<&'a SqlFailure>,
+    answers: bool,
+) -> Option<Change<'a>> {
+    match now {
+        Some(now) if before == Some(now) => None,
+        Some(now) if now.denied => Some(Change::Denied(&now.text)),
+        Some(now) => Some(Change::Failed(&now.text)),
+        None => before.filter(|_| answers).map(|_| Change::Ended),
+    }
+}
+
+fn fingerprint(context: &NodeContext) -> (Option<bool>, bool, bool) {
+    let seen = context.seen.borrow();
+    let in_recovery = seen.server.sql.as_ref().map(|sql| sql.in_recovery);
+    (in_recovery, seen.server.postmaster_alive, seen.server.sql_failure.is_some())
+}
+
+/// Facts; else the failure, if there is one, and whether the control file says that the server is
+/// in recovery.
+type Answer = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
+
+async fn query(context: &NodeContext) -> Answer {
+    let Ok(mut server) = context.server() else { return Err((None, None)) };
+    server.connection.statement_ms = Some(question_ms(context.dynamic().retry_timeout_ms));
+    let mut monitor = MONITOR.with_borrow_mut(Option::take).unwrap_or_default();
+    let facts = monitor.facts(&server.connection).await;
+    MONITOR.with_borrow_mut(|place| *place = Some(monitor));
+    match facts {
+        Ok(facts) => Ok(facts),
+        Err(Refusal::Denied(problem)) => {
+            // A server that asks for a password is past recovery or in hot standby: the file is up
+            // to date.
+            let control = server.control().await.ok();
+            let in_recovery = control.map(|control| !control.out_of_recovery());
+            Err((Some(SqlFailure { text: problem.into(), denied: true }), in_recovery))
+        }
+        Err(Refusal::Failed(problem)) => {
+            Err((Some(SqlFailure { text: problem.into(), denied: false }), None))
+        }
+        Err(Refusal::NotThere(problem)) => {
+            tracing::debug!(%problem, "PostgreSQL did not answer");
+            Err((None, None))
+        }
+    }
+}
+
+/// Keeps PostgreSQL's own log from filling the disk that it shares with the Raft log, in a task of its
+/// own: the disk may be slow.
+pub fn keep_log_short(context: &Rc<NodeContext>) {
+    let Ok(server) = context.server() else { return };
+    if std::mem::replace(&mut context.seen.borrow_mut().upkeep.shortens_log, true) {
+        return;
+    }
+    let context = context.clone();
+    actix::spawn(async move {
+        let shortened = blocking(move || server.shorten_log()).await;
+        if let Err(problem) = shortened.and_then(|done| done) {
+            context.warn_once(&problem.to_string());
+        }
+        context.seen.borrow_mut().upkeep.shortens_log = false;
+    });
+}
+
+#[cfg(test)]
+mod tests;

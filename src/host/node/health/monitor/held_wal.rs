@@ -1,0 +1,167 @@
+//! The WAL that a standby held when it started. PostgreSQL shows only what is replayed of it until the standby streams,
+//! which may be long after a power cut, or never without a leader.
+//!
+//! Invariant: no facts of a standby are published before its end is known, unless they say that it is not.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::node::state::local::HeldWal;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
+
+/// Longest time that a poll waits for the end. An election wants the facts without it, too, and large segments on a
+/// slow disk take a while.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Counts that WAL in these facts. It is looked for once after each start of recovery; where that fails, again at the
+/// next poll.
+pub(super) async fn count(context: &Rc<NodeContext>, sql: &mut SqlFacts) {
+    count_within(context, sql, WAIT_MAX).await;
+}
+
+async fn count_within(context: &Rc<NodeContext>, sql: &mut SqlFacts, at_most: Duration) {
+    if !sql.may_hold_more() {
+        return;
+    }
+    let (started, recovery_pid) = (sql.postmaster_start_time.clone(), sql.recovery_pid);
+    let wanted = HeldWal { started, recovery_pid, end: None };
+    let known = || context.seen.borrow().server.held_wal.clone().filter(|it| it.is_of(&wanted));
+    if known().is_none() {
+        context.seen.borrow_mut().server.held_wal = Some(wanted.clone());
+        let search = actix::spawn(search(context.clone(), wanted.clone(), sql.replay_lsn));
+        tokio::time::timeout(at_most, search).await.ok();
+    }
+    match known().and_then(|held| held.end) {
+        Some(end) => sql.count_held(end),
+        None => sql.end_is_unknown = true,
+    }
+}
+
+/// Goes on when the poll that has begun it waits no longer.
+async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
+    let found = find(&context, replayed).await;
+    if let Err(problem) = &found {
+        context.warn_once(&format!("cannot see how much WAL this standby holds: {problem}"));
+    }
+    let mut seen = context.seen.borrow_mut();
+    // Another recovery may have begun meanwhile.
+    if seen.server.held_wal.as_ref().is_some_and(|held| held.is_of(&wanted)) {
+        seen.server.held_wal = found.ok().map(|end| HeldWal { end: Some(end), ..wanted });
+    }
+}
+
+async fn find(context: &NodeContext, replayed: Lsn) -> Result<Lsn, Problem> {
+    context.server()?.held_wal(replayed).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+
+    const COMMIT: &str = "rmgr: Transaction len (rec/tot):     34/    34, tx:        727, \
+        lsn: 0/03000060, prev 0/03000028, desc: COMMIT";
+    const LAST: &str = "error in WAL record at 0/3000060: invalid record length";
+
+    /// A node whose last segment of WAL begins at 0/3000000.
+    fn node() -> MadeUp {
+        let (node, mut head) = (MadeUp::new(""), [0; 40]);
+        head[32..36].copy_from_slice(&(16_u32 << 20).to_ne_bytes());
+        for (number, begin) in [(2, 0x200_0000_u64), (3, 0x300_0000), (4, 0x300_0000)] {
+            head[8..16].copy_from_slice(&begin.to_ne_bytes());
+            let name = format!("data/pg_wal/00000001000000000000000{number}");
+            std::fs::write(node.dir.path().join(name), head).expect("written");
+        }
+        node
+    }
+
+    /// The received position of a standby that has replayed up to 0/3000060, and whether it may hold more.
+    async fn shown(node: &MadeUp, started: &str, recovery_pid: u32) -> (u64, bool) {
+        shown_within(node, (started, recovery_pid), Duration::from_secs(60)).await
+    }
+
+    async fn shown_within(
+        node: &MadeUp,
+        (started, recovery_pid): (&str, u32),
+        at_most: Duration,
+    ) -> (u64, bool) {
+        let (replay_lsn, postmaster_start_time) = (Lsn(0x300_0060), started.to_owned());
+        let sql = SqlFacts { in_recovery: true, replay_lsn, recovery_pid, ..SqlFacts::default() };
+        let mut sql = SqlFacts { postmaster_start_time, ..sql };
+        count_within(&node.context, &mut sql, at_most).await;
+        (sql.receive_lsn.0, sql.end_is_unknown)
+    }
+
+    /// The commits there may have been acknowledged by a leader that is lost. Promise P2. A session that is killed lets
+    /// PostgreSQL recover anew.
+    #[actix::test]
+    async fn what_is_not_replayed_is_looked_for_once_in_each_recovery() {
+        let node = node();
+        let asked = node.dir.path().join("asked");
+        let looks = format!("echo $* >> {}; echo '{LAST}' >&2; exit 1", asked.display());
+        let script = format!("case \"$*\" in *--quiet*) {looks};; esac; echo '{COMMIT}'");
+        node.install("pg_waldump", &script);
+        for (started, recovery_pid) in [("1", 7), ("1", 7), ("1", 8), ("2", 8)] {
+            assert_eq!(shown(&node, started, recovery_pid).await, (0x300_0088, false));
+        }
+        let asked = std::fs::read_to_string(asked).expect("pg_waldump was asked");
+        // A record that the file held before would count without the one that it names.
+        let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
+        assert_eq!((asked.matches(range).count(), asked.lines().count()), (3, 3), "{asked}");
+    }
+
+    /// Behind the record of a switch there is nothing, for up to a whole segment.
+    #[actix::test]
+    async fn wal_behind_a_switch_counts() {
+        let node = node();
+        let nothing = "echo 'could not find a valid record after 0/2F00000' >&2; exit 1";
+        let cases = format!("*2F00000*) {nothing};; *--quiet*) echo '{LAST}' >&2; exit 1;;");
+        node.install("pg_waldump", &format!("case \"$*\" in {cases} esac; echo '{COMMIT}'"));
+        assert_eq!(shown(&node, "1", 7).await, (0x300_0088, false));
+    }
+
+    /// With segments of 1 GB a standby was not heard in any election until it streamed.
+    #[actix::test]
+    async fn a_poll_does_not_wait_for_a_long_search() {
+        let node = node();
+        let [asked, go_on] = ["asked", "go_on"].map(|name| node.dir.path().join(name));
+        let (note, until) = (asked.display(), go_on.display());
+        let waits = format!("echo $* >> {note}; until test -e {until}; do sleep 0.01; done");
+        node.install("pg_waldump", &format!("{waits}; exit 0"));
+        let looks = async || shown_within(&node, ("1", 7), Duration::from_millis(20)).await;
+        assert_eq!((looks().await, looks().await), ((0, true), (0, true)));
+        std::fs::write(go_on, "").expect("written");
+        let is_found = async {
+            while looks().await != (0x400_0000, false) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), is_found).await.expect("it goes on");
+        let asked = std::fs::read_to_string(asked).expect("pg_waldump was asked");
+        assert_eq!(asked.lines().count(), 1, "one search is enough");
+    }
+
+    /// A leader that crashed behind a switch of segments came back as a standby five seconds later for it.
+    #[actix::test]
+    async fn no_commit_is_looked_for_behind_the_last_segment() {
+        let node = node();
+        node.install("pg_waldump", "exit 1");
+        let server = node.context.server().expect("it has one");
+        let end = Lsn(0x400_0000);
+        assert_eq!(server.wal_from(1, end).await, Ok((end, 0)));
+        assert!(server.wal_from(1, Lsn(0x300_0000)).await.is_err(), "that segment is there");
+        assert!(server.wal_from(2, end).await.is_err(), "it is another timeline's end");
+    }
+
+    #[actix::test]
+    async fn a_standby_whose_end_is_not_found_says_so_until_it_is() {
+        let node = node();
+        node.install("pg_waldump", "exit 1");
+        assert_eq!(shown(&node, "1", 7).await, (0, true));
+        let nothing = "echo 'could not find a valid record after 0/3000060' >&2; exit 1";
+        node.install("pg_waldump", nothing);
+        assert_eq!(shown(&node, "1", 7).await, (0, false), "all is replayed");
+    }
+}

@@ -1,0 +1,70 @@
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use super::*;
+use crate::node::testing::MadeUp;
+use crate::postgres::testing::answering;
+use surus_pure::cluster::sql_facts::SqlFacts;
+
+/// After one question without an answer none was shown until PostgreSQL had read its files once more.
+#[actix::test]
+async fn settings_that_wait_are_asked_for_until_they_are_known() {
+    let node = MadeUp::new("");
+    let shown = async |conf_load_time: &str, answer: &'static str| {
+        node.runs_at(answering(move |_| vec![answer.to_owned()]).await);
+        let conf_load_time = conf_load_time.to_owned();
+        node.answer(SqlFacts { conf_load_time, ..SqlFacts::default() });
+        keep_pending_restart(&node.context).await;
+        let seen = node.context.seen.borrow();
+        seen.settings.pending_restart.keys().cloned().collect::<String>()
+    };
+    assert_eq!(shown("at 1", "{\"jit\": 1}").await, "jit");
+    assert_eq!(shown("at 2", "").await, "jit", "it does not say");
+    assert_eq!(shown("at 2", "{\"port\": 1}").await, "port");
+    assert_eq!(shown("at 2", "{}").await, "port", "it has read no file since");
+}
+
+/// With another `config_base_name` it took no change any more, and no operator was told. Rule PR-8.
+#[actix::test]
+async fn a_server_that_reads_other_files_waits_for_a_restart() {
+    let node = MadeUp::new("");
+    let server = node.context.server().expect("it has one");
+    std::fs::write(server.conf_file(), "").expect("written");
+    let waits = async |reads: &Path| {
+        let reads = reads.display().to_string();
+        let answer = move |asked: &str| match asked.contains("config_file") {
+            true => vec![reads.clone()],
+            false => vec![String::from("{}")],
+        };
+        let server = Server { connection: answering(answer).await, ..server.clone() };
+        pending_on(&server, &[]).await.expect("it answers").contains_key("config_file")
+    };
+    let link = node.dir.path().join("link");
+    symlink(&server.data_dir, &link).expect("a link");
+    assert!(!waits(&server.conf_file()).await && !waits(&link.join("postgresql.conf")).await);
+    assert!(waits(&server.data_dir.join("main.conf")).await);
+}
+
+/// Just after a reload the addresses of before were looked for, and the standbys sent to the new ones.
+#[actix::test]
+async fn new_addresses_count_once_postgresql_was_asked_for_them() {
+    let node = MadeUp::new("");
+    let wanted = node.context.postgresql().expect("it has one").listen_addresses;
+    node.context.seen.borrow_mut().settings.listens_elsewhere = true;
+    let is_elsewhere = async |conf_load_time: &str, asked_for: &str| {
+        let running = asked_for.to_owned();
+        let answer = move |asked: &str| match asked.contains("pg_file_settings") {
+            true => vec![String::from("{}")],
+            false => vec![running.clone()],
+        };
+        node.runs_at(answering(answer).await);
+        let arguments = vec![format!("--listen_addresses={asked_for}")];
+        node.context.seen.borrow_mut().settings.arguments = arguments;
+        let conf_load_time = conf_load_time.to_owned();
+        node.answer(SqlFacts { conf_load_time, ..SqlFacts::default() });
+        keep_pending_restart(&node.context).await;
+        node.context.seen.borrow().settings.listens_elsewhere
+    };
+    assert!(is_elsewhere("at 1", "10.9.9.9").await, "it listens where it did before");
+    assert!(!is_elsewhere("at 2", &wanted).await);
+}

@@ -1,0 +1,254 @@
+//! Notices the postmaster's end at once, and that the data of a running server are gone.
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix::{Message, Recipient};
+use tokio::sync::Mutex;
+
+use crate::node::NodeContext;
+use crate::os::procfs::blocking_in_turn;
+
+/// Pause after a failed search for the postmaster.
+const POLL_AGAIN: Duration = Duration::from_millis(500);
+/// Limit for the check of the data directory.
+const DATA_POLL_MAX: Duration = Duration::from_secs(2);
+/// Held by the thread that checks it, also after that limit.
+static DATA_POLL: Mutex<()> = Mutex::const_new(());
+
+/// The postmaster ended.
+#[derive(Message, Clone, Copy)]
+#[rtype(result = "()")]
+pub struct PostgresDied;
+
+/// Holds the live postmaster, and notifies the node's flow when it ends.
+pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<PostgresDied>) {
+    loop {
+        let Ok(server) = context.server() else { return };
+        let looked = server.hold_postmaster().await;
+        // What was taken for a running server may have been a child of one that had just died.
+        let missing = matches!(looked, Ok(None)) && context.seen.borrow().server.postmaster_alive;
+        match looked {
+            Ok(None) if missing => died(&context, &node),
+            Ok(None) => {
+                let nap = tokio::time::sleep(Duration::from_secs(5));
+                tokio::select! {
+                    () = context.wake.postmaster.notified() => {}
+                    () = server.held.changed() => {}
+                    () = nap => {}
+                }
+            }
+            Ok(Some(held)) => {
+                context.seen.borrow_mut().server.postmaster_alive = true;
+                while !name_to_guard(&context, held.pid) && !held.ended_within(POLL_AGAIN).await {}
+                held.ended().await;
+                died(&context, &node);
+            }
+            Err(problem) => {
+                context.warn_once(&format!("cannot see whether PostgreSQL runs: {problem}"));
+                tokio::time::sleep(POLL_AGAIN).await;
+            }
+        }
+    }
+}
+
+/// False when it has to be tried again: without it the guard has only its own search for the server.
+fn name_to_guard(context: &NodeContext, pid: i32) -> bool {
+    let guard = context.guarding.process.borrow().clone();
+    match guard.map_or(Ok(()), |guard| guard.watch(pid)) {
+        Ok(()) => true,
+        Err(problem) => {
+            context.warn_once(&format!("the guard cannot be told of process {pid}: {problem}"));
+            false
+        }
+    }
+}
+
+fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
+    let expected = {
+        let mut seen = context.seen.borrow_mut();
+        let number = seen.server.looks.begin();
+        seen.server.looks.is_news(number); // whatever is being asked now answers for a server that is gone
+        (seen.server.postmaster_alive, seen.server.sql, seen.server.data_is_gone) =
+            (false, None, false);
+        seen.server.sql_failure = None;
+        let expected = seen.shown.doing.is_some();
+        seen.server.died_at = (!expected).then(tokio::time::Instant::now);
+        expected
+    };
+    if !expected {
+        tracing::warn!("the postmaster died");
+    }
+    node.do_send(PostgresDied);
+    context.wake.cycle.notify_one();
+    context.wake.poll.notify_one();
+}
+
+/// Checks that the data directory of the running server is still in place. A server goes on for a
+/// while when its directory is removed or replaced, and commits that it acknowledges then are lost.
+/// A disk that does not answer in time proves nothing.
+pub async fn watch_data(context: &Rc<NodeContext>) {
+    look_at_data(context, DATA_POLL_MAX).await;
+}
+
+async fn look_at_data(context: &Rc<NodeContext>, at_most: Duration) {
+    let Ok(server) = context.server() else { return };
+    let dir = server.data_dir.clone();
+    let looked = blocking_in_turn(&DATA_POLL, move || server.data_is_in_place());
+    let looked = tokio::time::timeout(at_most, looked).await;
+    let gone = match looked.map(|told| told.and_then(|told| told)) {
+        Err(_) => return,
+        Ok(Ok(in_place)) => !in_place && context.seen.borrow().server.postmaster_alive,
+        Ok(Err(problem)) => {
+            tracing::warn!(%problem, "nothing follows from that");
+            return;
+        }
+    };
+    if gone && !context.seen.borrow().server.data_is_gone {
+        tracing::error!(dir = %dir.display(), "the data directory is gone, or is another one now");
+        context.wake.cycle.notify_one();
+    }
+    context.seen.borrow_mut().server.data_is_gone = gone;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use actix::{Actor, Context, Handler};
+
+    use super::*;
+    use crate::guard::Guard;
+    use crate::node::testing::MadeUp;
+    use crate::os::clock;
+    use crate::postgres::testing::Process;
+    use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+    use surus_pure::postgres::state::PgState;
+
+    /// True once it was told.
+    #[derive(Default)]
+    struct Flow(Rc<Cell<bool>>);
+
+    impl Actor for Flow {
+        type Context = Context<Flow>;
+    }
+
+    impl Handler<PostgresDied> for Flow {
+        type Result = ();
+        fn handle(&mut self, _: PostgresDied, _: &mut Context<Flow>) {
+            self.0.set(true);
+        }
+    }
+
+    /// A standby that died would be shown as following until something else happens.
+    #[actix::test]
+    async fn the_flow_of_the_node_is_told_of_the_end() {
+        let node = MadeUp::new("");
+        let told = Rc::<Cell<bool>>::default();
+        died(&node.context, &Flow(told.clone()).start().recipient());
+        let is_told = async {
+            while !told.get() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), is_told).await.expect("it is told");
+        let others = tokio::time::timeout(Duration::ZERO, node.context.wake.poll.notified());
+        assert!(others.await.is_ok(), "so are the other members");
+    }
+
+    /// A person may start it, in a pause: it would be shown as stopped, and its guard not be told of it.
+    #[actix::test]
+    async fn a_server_that_is_found_counts_as_running() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        let running = Process::start(&server, "postgres", "");
+        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        *node.context.guarding.process.borrow_mut() = Some(guard.clone());
+        let watching = watch_postmaster(node.context.clone(), Flow::default().start().recipient());
+        let is_seen = async {
+            while !node.context.seen.borrow().server.postmaster_alive || guard.named() == 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let is_seen = tokio::time::timeout(Duration::from_secs(30), is_seen);
+        tokio::select! {
+            () = watching => panic!("it goes on"),
+            seen = is_seen => seen.expect("it is seen, and its guard is told"),
+        }
+        assert_eq!(guard.named(), running.pid().unsigned_abs());
+    }
+
+    /// The process that was held may have been a child, which ended with its postmaster.
+    #[actix::test]
+    async fn a_server_that_is_found_no_more_has_died() {
+        let node = MadeUp::new("");
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        let watching = watch_postmaster(node.context.clone(), Flow::default().start().recipient());
+        let woken = node.context.wake.cycle.notified();
+        let noticed = tokio::time::timeout(Duration::from_secs(30), woken);
+        tokio::select! { () = watching => {}, _ = noticed => {} }
+        let seen = node.context.seen.borrow();
+        assert!(!seen.server.postmaster_alive && seen.server.died_at.is_some());
+    }
+
+    /// An operation that stops it accounts for its end.
+    #[actix::test]
+    async fn an_end_within_an_operation_is_expected() {
+        let node = MadeUp::new("");
+        let _doing = node.context.doing(PgState::Stopping);
+        node.answer(SqlFacts::default());
+        died(&node.context, &Flow::default().start().recipient());
+        let seen = node.context.seen.borrow();
+        assert!(seen.server.died_at.is_none() && seen.server.sql.is_none());
+    }
+
+    /// The next one would be shown as running while it starts.
+    #[actix::test]
+    async fn a_refused_login_is_forgotten_with_its_server() {
+        let node = MadeUp::new("");
+        node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
+        died(&node.context, &Flow::default().start().recipient());
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        assert_eq!(node.context.pg_state(), PgState::Starting);
+    }
+
+    /// Commits that are acknowledged without files are lost. A look that fails proves nothing.
+    #[actix::test]
+    async fn data_that_are_gone_under_a_running_server_are_noticed() {
+        let node = MadeUp::new("");
+        let control = node.dir.path().join("data/global/pg_control");
+        let gone = async |runs: bool| {
+            node.context.seen.borrow_mut().server.postmaster_alive = runs;
+            watch_data(&node.context).await;
+            node.context.seen.borrow().server.data_is_gone
+        };
+        assert!(gone(true).await && node.is_woken().await);
+        assert!(!gone(false).await, "no server needs them");
+        std::fs::create_dir(node.dir.path().join("data/global")).expect("mkdir");
+        std::os::unix::fs::symlink(&control, &control).expect("a link that leads nowhere");
+        assert!(!gone(true).await, "it cannot be seen");
+        std::fs::remove_file(&control).and_then(|()| std::fs::write(&control, "")).expect("there");
+        assert!(!gone(true).await && !node.is_woken().await);
+    }
+
+    /// On a disk that hangs each look would keep a thread, until none is left for anything else.
+    #[actix::test]
+    async fn data_are_looked_at_again_once_the_last_look_has_ended() {
+        let node = MadeUp::new("");
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        let hangs = DATA_POLL.lock().await;
+        look_at_data(&node.context, Duration::from_millis(50)).await;
+        assert!(!node.context.seen.borrow().server.data_is_gone, "nothing follows from silence");
+        drop(hangs);
+        watch_data(&node.context).await;
+        assert!(node.context.seen.borrow().server.data_is_gone);
+    }
+
+    /// The server that is started next would be taken for the one before.
+    #[actix::test]
+    async fn a_question_to_a_server_that_has_died_is_answered_too_late() {
+        let node = MadeUp::new("");
+        let asked = node.context.seen.borrow_mut().server.looks.begin();
+        died(&node.context, &Flow::default().start().recipient());
+        assert!(!node.context.seen.borrow_mut().server.looks.is_news(asked));
+    }
+}

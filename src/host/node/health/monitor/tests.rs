@@ -1,0 +1,202 @@
+use serde_json::json;
+use tokio::io::AsyncReadExt;
+
+use super::*;
+use crate::guard::deadline::lock;
+use crate::node::testing::{MadeUp, within};
+use crate::postgres::testing::{listening, telling};
+use surus_pure::cluster::state::Pause;
+use surus_pure::postgres::lsn::Lsn;
+
+/// A leader that hands over asks every 50 ms; a poll under load takes longer than that.
+#[test]
+fn questions_that_wait_are_answered_by_one_poll() {
+    let (ask, mut words) = mpsc::unbounded_channel();
+    for round in [7, 7, 9, 7] {
+        assert!(ask.send(Word::AskFresh(round)).is_ok(), "taken");
+    }
+    let first = words.try_recv().expect("it waits");
+    assert_eq!(rounds(first, &mut words), BTreeSet::from([7, 9]));
+    assert!(words.try_recv().is_err());
+}
+
+/// Load balancers go by the last poll.
+#[actix::test]
+async fn a_long_loop_wait_makes_no_poll_rarer() {
+    let node = MadeUp::new("");
+    node.configure(&json!({"ttl": 90, "loop_wait": 30}));
+    let (_ask, words) = mpsc::unbounded_channel();
+    let is_told = || node.context.seen.borrow().serial > 0;
+    tokio::select! {
+        () = keep_polling(node.context.clone(), words) => panic!("it goes on"),
+        soon = within(Duration::from_secs(20), is_told) => assert!(soon, "the others hear nothing"),
+    }
+}
+
+/// Without an answer it is shown in an unknown state, and load balancers take it out of service.
+/// Spec: PR-10.
+#[actix::test]
+async fn a_busy_server_may_take_half_of_retry_timeout() {
+    let node = MadeUp::new("");
+    node.configure(&json!({"ttl": 30, "loop_wait": 10, "retry_timeout": 10}));
+    let (listener, to) = listening().await;
+    node.runs_at(to);
+    let login = async {
+        let (mut client, _) = listener.accept().await.expect("a client");
+        let mut packet = [0; 4096];
+        let length = client.read(&mut packet).await.expect("it asks");
+        String::from_utf8_lossy(&packet[..length]).into_owned()
+    };
+    let (login, ()) = tokio::join!(login, poll(&node.context, 0));
+    assert!(login.contains("-c statement_timeout=5000"), "{login}");
+}
+
+/// By that the others tell how far the leader before was followed.
+#[actix::test]
+async fn a_primary_says_where_its_timeline_began() {
+    let node = MadeUp::new("");
+    let way = "1\t0/3000000\ta\n2\t0/5000000\tb\n";
+    let file = node.dir.path().join("data/pg_wal/00000003.history");
+    std::fs::write(file, way).expect("written");
+    let began = async |timeline: u32, in_recovery: bool| {
+        left(&node.context, &SqlFacts { timeline, in_recovery, ..SqlFacts::default() }).await
+    };
+    let switch = Some(Switch { timeline: 2, at: Lsn(0x500_0000) });
+    assert_eq!([began(3, false).await, began(1, false).await], [switch, None]);
+    assert_eq!(began(3, true).await, switch, "a standby, too; not that of the timeline read last");
+    let file = node.dir.path().join("data/pg_wal/00000003.history");
+    std::fs::write(file, "2\t0/6000000\tb\n").expect("written");
+    assert_eq!(began(3, true).await, switch, "it is known");
+    let postmaster_start_time = String::from("later");
+    let sql = SqlFacts { timeline: 3, postmaster_start_time, ..SqlFacts::default() };
+    let switch = Some(Switch { timeline: 2, at: Lsn(0x600_0000) });
+    assert_eq!(left(&node.context, &sql).await, switch, "another copy has another timeline 3");
+}
+
+/// No member would be told that the disk hangs, and no other one would lead.
+#[test]
+fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
+    let runtime = || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().max_blocking_threads(1).build().expect("a runtime")
+    };
+    actix::System::with_tokio_rt(runtime).block_on(async {
+        let node = MadeUp::new("");
+        let (answers, disk) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || disk.recv().ok()); // the only thread for files
+        let sql = SqlFacts { timeline: 3, ..SqlFacts::default() };
+        let looks = tokio::time::timeout(Duration::from_millis(20), left(&node.context, &sql));
+        assert!(looks.await.is_err(), "it read the file itself");
+        drop(answers);
+    });
+}
+
+#[actix::test]
+async fn the_poll_that_began_last_says_what_postgresql_is() {
+    let node = MadeUp::new("");
+    let begin = || node.context.seen.borrow_mut().server.looks.begin();
+    let known = || {
+        let seen = node.context.seen.borrow();
+        let refused = seen.server.sql_failure.as_ref().is_some_and(|failure| failure.denied);
+        (seen.shown.role, seen.server.sql.is_some(), refused)
+    };
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    let (slow, quick) = (begin(), begin());
+    note(&node.context, quick, Ok(SqlFacts::default()));
+    note(&node.context, slow, Err((None, Some(true))));
+    assert_eq!(known(), (Role::Primary, true, false));
+    let refused = SqlFailure { text: "no".into(), denied: true };
+    note(&node.context, begin(), Err((Some(refused.clone()), Some(true))));
+    assert_eq!(known(), (Role::Replica, false, true));
+    note(&node.context, begin(), Err((Some(refused), Some(false))));
+    assert_eq!(known(), (Role::Primary, false, true));
+    node.context.seen.borrow_mut().server.postmaster_alive = false;
+    note(&node.context, begin(), Ok(SqlFacts { in_recovery: true, ..SqlFacts::default() }));
+    assert_eq!(known(), (Role::Replica, false, false), "it has ended meanwhile");
+}
+
+/// Made a standby again, it would follow with rows that no other node has.
+#[actix::test]
+async fn a_poll_that_finds_a_second_primary_notes_it() {
+    let node = MadeUp::new("");
+    let server = node.context.server().expect("it has one");
+    let copy = server.name_copy().await.expect("it gets a number");
+    node.lease(2);
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    lock(&node.context.guarding.deadline).knows_guard = true;
+    node.runs_at(telling(false, 3).await);
+    poll(&node.context, 0).await;
+    assert_eq!(server.beside_on(copy).await, Ok(Some(3)));
+    let sql = node.context.seen.borrow().server.sql.clone().expect("it answers");
+    assert!(!sql.names_are_ours, "a person has set n9: the log counts on no such standby");
+}
+
+/// The arbiter would take what it wrote for a leader's commits. Promise P2.
+#[actix::test]
+async fn a_poll_tells_that_a_standby_was_a_second_primary() {
+    let node = MadeUp::new("");
+    let server = node.context.server().expect("it has one");
+    let copy = server.name_copy().await.expect("it gets a number");
+    node.context.seen.borrow_mut().local_copy.id = copy;
+    server.note_beside(3).await.expect("noted");
+    node.runs_at(telling(true, 3).await);
+    poll(&node.context, 0).await;
+    let sql = node.context.seen.borrow().server.sql.clone().expect("it answers");
+    assert!(sql.is_beside());
+}
+
+/// The session of before may still be open, at a server that is about to end.
+#[actix::test]
+async fn a_poll_asks_where_the_server_listens_by_now() {
+    let node = MadeUp::new("");
+    let timeline = async |on: u32| {
+        node.runs_at(telling(false, on).await);
+        poll(&node.context, 0).await;
+        node.context.seen.borrow().server.sql.as_ref().map(|sql| sql.timeline)
+    };
+    assert_eq!([timeline(1).await, timeline(2).await], [Some(1), Some(2)]);
+}
+
+#[test]
+fn a_failure_is_told_when_it_changes_and_when_it_ends() {
+    let failure = |denied| SqlFailure { text: "no".into(), denied };
+    let (denied, failed) = (failure(true), failure(false));
+    assert_eq!(change(None, Some(&denied), false), Some(Change::Denied("no")));
+    assert_eq!(change(Some(&denied), Some(&failed), false), Some(Change::Failed("no")));
+    assert_eq!(change(Some(&failed), Some(&failed), false), None);
+    assert_eq!(change(Some(&failed), None, true), Some(Change::Ended));
+    assert_eq!(change(Some(&failed), None, false), None, "it may only have stopped");
+    assert_eq!(change(None, None, true), None);
+}
+
+/// The flows decide by it.
+#[actix::test]
+async fn a_cycle_follows_at_once_where_the_server_has_changed() {
+    let node = MadeUp::new("");
+    assert_eq!(fingerprint(&node.context), (None, false, false));
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    node.context.seen.borrow_mut().server.sql_failure = Some(SqlFailure::default());
+    for in_recovery in [true, false] {
+        node.answer(SqlFacts { in_recovery, ..SqlFacts::default() });
+        assert_eq!(fingerprint(&node.context), (Some(in_recovery), true, true));
+    }
+    poll(&node.context, 0).await;
+    assert!(node.is_woken().await, "nothing listens at its address");
+    poll(&node.context, 0).await;
+    assert!(!node.is_woken().await, "it is as before");
+}
+
+#[actix::test]
+async fn postgresqls_log_is_looked_at_by_one_task_at_a_time() {
+    let node = MadeUp::new("");
+    let is_busy = || node.context.seen.borrow().upkeep.shortens_log;
+    // Each task has the context as well.
+    let owners = Rc::strong_count(&node.context);
+    for _ in 0..2 {
+        keep_log_short(&node.context);
+        assert_eq!((is_busy(), Rc::strong_count(&node.context)), (true, owners + 1));
+    }
+    while is_busy() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}

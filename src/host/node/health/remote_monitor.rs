@@ -1,0 +1,282 @@
+//! Inspections of the remote of a standby cluster: regular ones by its leader, one before anything
+//! is copied from it, and one before a change of the section is accepted.
+mod section;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::node::standby::source;
+use crate::postgres::Server;
+use crate::postgres::replication::identify_system::Probe;
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::remote::{RemoteRelation, SLOT_LOOKS};
+use surus_pure::config::{HostPort, StandbyCluster};
+use surus_pure::operation::Source;
+use surus_pure::postgres::state::Role;
+use surus_pure::problem::{Problem, problem};
+
+pub use section::check_section;
+
+/// Pause between two inspections while there is no fault; else it is `loop_wait`.
+const CALM: Duration = Duration::from_secs(10);
+/// Problem shown while replay is paused, as PostgreSQL does when the remote raises a parameter
+/// beyond ours.
+const REPLAY_PAUSED: &str = "replay here is paused: where PostgreSQL's log names a parameter that \
+                             is lower than on the remote, raise it in the dynamic configuration \
+                             and restart, else resume it by pg_wal_replay_resume()";
+const IDLE: Duration = Duration::from_secs(3600);
+
+/// The values that an inspection depends on: where they change, the next one is due.
+#[derive(Clone, Debug, PartialEq)]
+struct Duty {
+    section: StandbyCluster,
+    config_version: u64,
+}
+
+fn duty(context: &NodeContext) -> Option<Duty> {
+    let view = context.view();
+    let leads = context.standby_role() == Role::StandbyLeader;
+    let section = context.dynamic().standby_cluster.clone().filter(|_| leads)?;
+    Some(Duty { section, config_version: view.cluster.config_version })
+}
+
+/// Inspects the remote while this node leads a standby cluster. Ends with the daemon.
+pub async fn keep_watch(context: Rc<NodeContext>) {
+    let mut view = context.view.clone();
+    let mut dynamic = context.dynamic.subscribe();
+    loop {
+        let duty_now = duty(&context);
+        let mut streamed = false;
+        let nap = match &duty_now {
+            None => {
+                context.seen.borrow_mut().remote = None;
+                IDLE
+            }
+            Some(duty) => {
+                let facts = look(&context, duty).await;
+                let calm = facts.as_ref().is_none_or(|facts| is_calm(&context, facts));
+                note(&context, facts);
+                streamed = calm && streams(&context);
+                if calm { CALM } else { Duration::from_millis(context.dynamic().loop_wait_ms) }
+            }
+        };
+        let wake = tokio::time::Instant::now() + nap;
+        while duty(&context) == duty_now && (!streamed || streams(&context)) {
+            tokio::select! {
+                changed = view.changed() => if changed.is_err() { return },
+                _ = dynamic.changed() => {}
+                () = tokio::time::sleep_until(wake) => break,
+            }
+        }
+    }
+}
+
+fn is_calm(context: &NodeContext, facts: &RemoteFacts) -> bool {
+    let seen = context.seen.borrow();
+    let fed = seen.server.sql.as_ref().is_some_and(|sql| sql.replication_state.is_some());
+    facts.problems.is_empty() && fed && !context.dynamic().leaves_standby
+}
+
+fn streams(context: &NodeContext) -> bool {
+    let seen = context.seen.borrow();
+    let state = seen.server.sql.as_ref().and_then(|sql| sql.replication_state.as_deref());
+    state == Some("streaming")
+}
+
+fn note(context: &NodeContext, facts: Option<RemoteFacts>) {
+    let before = context.seen.borrow_mut().remote.take();
+    if let Some(facts) = &facts {
+        let old = before.as_ref().map(|f| f.problems.clone()).unwrap_or_default();
+        for problem in facts.problems.iter().filter(|problem| !old.contains(problem)) {
+            tracing::warn!(problem, "the remote of this standby cluster");
+        }
+        if facts.problems.is_empty() && !old.is_empty() {
+            tracing::info!(remote = facts.address, "the remote is well again");
+        }
+    }
+    let changed = before != facts;
+    context.seen.borrow_mut().remote = facts;
+    if changed {
+        context.wake.poll.notify_one();
+        context.wake.cycle.notify_one();
+    }
+}
+
+async fn look(context: &Rc<NodeContext>, duty: &Duty) -> Option<RemoteFacts> {
+    let server = context.server().ok()?;
+    let identity = context.view().cluster.system_identifier().map(str::to_string);
+    let mut facts = ask(context, &server, &duty.section).await;
+    facts.config_version = duty.config_version;
+    judge(&server, &duty.section, identity.as_deref(), &mut facts).await;
+    if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.replay_paused) {
+        facts.problems.push(String::from(REPLAY_PAUSED));
+    }
+    facts.slot_busy_looks = slot_busy_looks(context, duty.config_version);
+    let answers = facts.answered_by.is_some();
+    if answers && facts.standing(identity.as_deref()) != RemoteRelation::Foreign {
+        match see_to_slot(context, &server, &duty.section, &facts).await {
+            Ok(true) => facts.slot_busy_looks = SLOT_LOOKS.min(facts.slot_busy_looks + 1),
+            Ok(false) => facts.slot_busy_looks = 0,
+            Err(problem) => facts.problems.push(problem.into()),
+        }
+    }
+    if facts.slot_is_taken() {
+        let slot = duty.section.primary_slot_name.as_deref().unwrap_or_default();
+        facts.problems.push(format!(
+            "the slot `{slot}` on the remote {} is in use by another server, perhaps by a former \
+             standby leader whose daemon does not run: it is streamed without the slot until that \
+             is free",
+            facts.address
+        ));
+    }
+    Some(facts)
+}
+
+/// Number of inspections in a row, under the same configuration, that found the slot in use.
+fn slot_busy_looks(context: &NodeContext, config_version: u64) -> u8 {
+    let seen = context.seen.borrow();
+    let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
+    last.map_or(0, |facts| facts.slot_busy_looks)
+}
+
+/// Facts of the first host that accepts writes, else of the first that answers.
+async fn ask(context: &Rc<NodeContext>, server: &Server, section: &StandbyCluster) -> RemoteFacts {
+    let mut facts = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
+    let mut silent = Vec::new();
+    for host in section.hosts() {
+        match probe(context, server, &host).await {
+            Ok(probe) => {
+                let better = facts.answered_by.is_none() || probe.accepts_writes;
+                if better {
+                    fill(&mut facts, &host, &probe);
+                }
+                if probe.accepts_writes {
+                    break;
+                }
+            }
+            Err(problem) => silent.push(problem.to_string()),
+        }
+    }
+    if facts.answered_by.is_none() && !silent.is_empty() {
+        let why = silent.join("; ");
+        facts.problems.push(format!("the remote {} does not answer: {why}", facts.address));
+    }
+    facts
+}
+
+fn fill(facts: &mut RemoteFacts, host: &HostPort, probe: &Probe) {
+    facts.answered_by = Some(host.to_string());
+    facts.system_identifier = probe.lineage.system_identifier.clone();
+    facts.timeline = probe.lineage.timeline;
+    facts.position = probe.lineage.position;
+    facts.server_version = probe.server_version;
+    facts.accepts_writes = Some(probe.accepts_writes);
+}
+
+async fn probe(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    host: &HostPort,
+) -> Result<Probe, Problem> {
+    let source = Source::remote(&host.host, host.port, None);
+    let from = source::replication_remote(context, &source).await?;
+    server.probe(&from).await
+}
+
+/// Adds the problems of the section and of the remote to the facts.
+async fn judge(
+    server: &Server,
+    section: &StandbyCluster,
+    identity: Option<&str>,
+    facts: &mut RemoteFacts,
+) {
+    let address = &facts.address;
+    if section.host.is_none() && section.restore_command.is_none() {
+        facts.problems.push(String::from(
+            "standby_cluster has neither a host nor a restore_command: there is nothing to follow",
+        ));
+    }
+    if facts.answered_by.is_none() {
+        return;
+    }
+    if facts.standing(identity) == RemoteRelation::Foreign {
+        let own = identity.unwrap_or_default();
+        facts.problems.push(format!(
+            "the remote {address} has the system identifier {}, this cluster has {own}: it is \
+             another cluster and is not followed; correct standby_cluster.host and port",
+            facts.system_identifier
+        ));
+    }
+    let theirs = facts.server_version / 10_000;
+    if let Ok(ours) = server.major().await
+        && ours != theirs
+    {
+        facts.problems.push(format!(
+            "the remote {address} is PostgreSQL {theirs}, here is {ours}: only the same major \
+             version can be followed"
+        ));
+    }
+    if section.hosts().len() > 1 && facts.accepts_writes == Some(false) {
+        facts.problems.push(format!(
+            "none of the hosts {address} accepts writes: PostgreSQL waits for one that does"
+        ));
+    }
+}
+
+/// Creates the slot on the remote where it is missing. True: another server uses it.
+async fn see_to_slot(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    section: &StandbyCluster,
+    facts: &RemoteFacts,
+) -> Result<bool, Problem> {
+    let slots = context.settings().use_slots != Some(false);
+    let Some(slot) = section.primary_slot_name.as_ref().filter(|_| slots) else { return Ok(false) };
+    if streams(context) && !facts.slot_is_taken() {
+        return Ok(false);
+    }
+    let Some(host) = answering_host(section, facts) else { return Ok(false) };
+    let source = Source::remote(&host.host, host.port, None);
+    let from = source::replication_remote(context, &source).await?;
+    match server.ensure_remote_slot(&from, slot).await {
+        Ok(true) => {
+            tracing::info!(slot, remote = facts.address, "created the slot on the remote");
+            Ok(false)
+        }
+        Ok(false) => server.remote_slot_is_busy(&from, slot).await,
+        Err(problem) => Err(problem!(
+            "the slot `{slot}` is missing on the remote {} and could not be created: {problem}",
+            facts.address
+        )),
+    }
+}
+
+fn answering_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostPort> {
+    let wanted = facts.answered_by.as_deref()?;
+    section.hosts().into_iter().find(|host| host.to_string() == wanted)
+}
+
+/// Inspects the remote before anything is copied from it, or compared with it.
+///
+/// # Errors
+/// It does not answer, or it is another cluster.
+pub async fn must_be_same_cluster(context: &Rc<NodeContext>) -> Result<RemoteFacts, Problem> {
+    let section = context.dynamic().standby_cluster.clone();
+    let section = section.ok_or("this is no standby cluster any more")?;
+    let config_version = context.view().cluster.config_version;
+    let facts = look(context, &Duty { section, config_version }).await;
+    let facts = facts.ok_or("a witness has no PostgreSQL")?;
+    note(context, Some(facts.clone()));
+    let identity = context.view().cluster.system_identifier().map(str::to_string);
+    match facts.standing(identity.as_deref()) {
+        RemoteRelation::Same => Ok(facts),
+        _ => Err(facts.problems.first().cloned().unwrap_or_default().into()),
+    }
+}
+
+#[cfg(test)]
+mod psql_tests;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! What is asked of a remote, and what follows from its answers: by a shell script in the place of psql.
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::node::testing::{MadeUp, within};
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::Initialize;
+
+const IDENTITY: &str = "7000000000000000007";
+
+/// `psql` for remotes: no server answers at 10.1.0.1, and a standby does at 10.1.0.2. While the
+/// file `taken` exists, another server streams by the slot.
+const PSQL: &str = r#"echo "$*" >> DIR/asked
+case "$*" in
+*10.1.0.1*) exit 2;;
+*START_REPLICATION*) echo 'ERROR:  55006' >&2; exit 1;;
+*CREATE_REPLICATION*) test ! -e DIR/taken || { echo 'ERROR:  42710: it exists' >&2; exit 1; };;
+*) printf '7000000000000000007|3|0/3000148|\n160001\n'
+   case "$*" in *10.1.0.2*) echo on;; *) echo off;; esac;;
+esac"#;
+
+fn section(hosts: &str) -> Value {
+    json!({"standby_cluster": {"host": hosts, "port": 5432, "primary_slot_name": "site"}})
+}
+
+fn node(hosts: &str) -> MadeUp {
+    let node = MadeUp::new("");
+    node.install_programs();
+    node.install("psql", &PSQL.replace("DIR", &node.dir.path().display().to_string()));
+    node.configure(&section(hosts));
+    node
+}
+
+fn asked(node: &MadeUp, question: &str) -> usize {
+    let all = fs::read_to_string(node.dir.path().join("asked")).unwrap_or_default();
+    all.matches(question).count()
+}
+
+const CREATE: &str = "CREATE_REPLICATION_SLOT";
+
+#[actix::test]
+async fn the_host_that_accepts_writes_is_followed_by_the_slot() {
+    let three = node("10.1.0.1,10.1.0.2,10.1.0.3");
+    three.see(|view| view.cluster.config_version = 7);
+    let facts = must_be_same_cluster(&three.context).await.expect("it may be ours");
+    assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.3:5432"));
+    assert_eq!((facts.timeline, facts.accepts_writes), (3, Some(true)));
+    assert_eq!(facts.config_version, 7, "the section may name another remote soon");
+    assert_eq!((facts.problems.len(), asked(&three, CREATE)), (0, 1), "{facts:?}");
+
+    for (hosts, problems) in [("10.1.0.1,10.1.0.2", 1), ("10.1.0.2", 0)] {
+        let facts = must_be_same_cluster(&node(hosts).context).await.expect("it may be ours");
+        assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.2:5432"));
+        assert_eq!(facts.problems.len(), problems, "PostgreSQL waits for another: {facts:?}");
+    }
+}
+
+#[actix::test]
+async fn a_slot_that_stays_in_use_is_told_until_it_is_free() {
+    let node = node("10.1.0.3");
+    let taken = node.dir.path().join("taken");
+    fs::write(&taken, "").expect("written");
+    let look = async || {
+        let before = asked(&node, CREATE);
+        let facts = must_be_same_cluster(&node.context).await.expect("it may be ours");
+        (facts.slot_busy_looks, facts.problems.len(), asked(&node, CREATE) - before)
+    };
+    assert_eq!(look().await, (1, 0, 1), "it may be the member before us");
+    assert_eq!(look().await, (2, 1, 1));
+    assert_eq!(look().await, (2, 1, 1), "the count does not run over");
+    fs::remove_file(&taken).expect("it is there");
+    let replication_state = Some(String::from("streaming"));
+    node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
+    assert_eq!(look().await, (0, 0, 1), "it streams without the slot");
+    assert_eq!(look().await, (0, 0, 0), "it streams by the slot");
+}
+
+/// No standby would stream by it, and it would hold the other site's WAL until the disk is full.
+#[actix::test]
+async fn no_slot_is_made_on_the_remote_where_none_are_used() {
+    let node = node("10.1.0.3");
+    let mut config = section("10.1.0.3");
+    config["postgresql"] = json!({"use_slots": false});
+    node.configure(&config);
+    must_be_same_cluster(&node.context).await.expect("it may be ours");
+    assert_eq!(asked(&node, CREATE), 0);
+}
+
+/// Else a standby's data would be replaced by those of another cluster.
+#[actix::test]
+async fn another_cluster_is_never_followed() {
+    let node = node("10.1.0.3");
+    let change = section("10.1.0.2");
+    assert_eq!(check_section(&node.context, &change).await, Ok(()));
+    node.lease(1);
+    let refused = check_section(&node.context, &change).await.expect_err("it is another one");
+    assert!(refused.says("it cannot be followed; nothing was changed"), "{refused}");
+    let refused = must_be_same_cluster(&node.context).await.expect_err("it is another one");
+    assert!(refused.says("it is another cluster and is not followed"), "{refused}");
+    assert_eq!(asked(&node, CREATE), 0);
+}
+
+#[actix::test]
+async fn a_standby_leader_looks_at_its_remote_with_pauses() {
+    let node = node("10.1.0.3");
+    node.lease(1);
+    let system_identifier = IDENTITY.to_owned();
+    node.see(|view| view.cluster.initialize = Initialize::Done { system_identifier });
+    let replication_state = Some(String::from("in archive recovery"));
+    node.answer(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
+    actix::spawn(keep_watch(node.context.clone()));
+    let seen = &node.context.seen;
+    let becomes = |known: bool| within(CALM / 2, move || seen.borrow().remote.is_some() == known);
+    assert!(becomes(true).await);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert_eq!(asked(&node, "IDENTIFY_SYSTEM"), 1);
+    node.lease(2);
+    assert!(becomes(false).await, "another one leads");
+}
+
+#[actix::test]
+async fn what_a_look_at_the_remote_has_changed_is_sent_at_once() {
+    let node = MadeUp::new("");
+    let facts = || Some(RemoteFacts { timeline: 3, ..RemoteFacts::default() });
+    note(&node.context, facts());
+    assert!(node.is_woken().await);
+    note(&node.context, facts());
+    assert!(!node.is_woken().await);
+}

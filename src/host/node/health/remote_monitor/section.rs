@@ -1,0 +1,93 @@
+//! The section `standby_cluster` of a change: it must name neither another cluster nor a member of this one.
+use std::rc::Rc;
+
+use serde_json::Value;
+
+use super::ask;
+use crate::node::NodeContext;
+use surus_pure::cluster::merge::merge;
+use surus_pure::cluster::remote::RemoteRelation;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::{Dynamic, HostPort, StandbyCluster};
+use surus_pure::problem::{Problem, problem};
+
+/// Checks the section `standby_cluster` of a change to the dynamic configuration. A remote that
+/// does not answer may only be down, and is accepted.
+///
+/// # Errors
+/// The remote is another cluster, or a member of this one.
+pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
+    if !change["standby_cluster"].is_object() {
+        return Ok(());
+    }
+    let view = context.view();
+    let mut config = view.cluster.config.clone().unwrap_or_default();
+    if config["standby_cluster"] == change["standby_cluster"] {
+        return Ok(());
+    }
+    merge(&mut config, change);
+    let wanted = Dynamic::from_value(Some(&config)).standby_cluster;
+    let Some(section) = wanted.filter(|_| context.server().is_ok()) else { return Ok(()) };
+    if let Some(name) = own_member(&view.cluster, &section) {
+        return Err(problem!(
+            "standby_cluster names {name}, a member of this very cluster; nothing was changed"
+        ));
+    }
+    let facts = ask(context, &context.server()?, &section).await;
+    let identity = view.cluster.system_identifier();
+    if facts.standing(identity) == RemoteRelation::Foreign {
+        return Err(problem!(
+            "standby_cluster: {} has the system identifier {}, this cluster has {}: it cannot be \
+             followed; nothing was changed",
+            facts.address,
+            facts.system_identifier,
+            identity.unwrap_or_default()
+        ));
+    }
+    Ok(())
+}
+
+fn own_member(cluster: &ClusterState, section: &StandbyCluster) -> Option<String> {
+    let hosts = section.hosts();
+    let named = |at: HostPort| hosts.iter().any(|host| host.is_same(&at));
+    let mut members = cluster.members.values();
+    let own = members.find(|member| member.host_port().is_some_and(named))?;
+    Some(own.name.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::state::Member;
+
+    #[test]
+    fn a_member_of_this_cluster_is_no_remote() {
+        let member = |name: &str, host: &str| Member {
+            name: name.into(),
+            conn_url: format!("postgres://{host}:5433/postgres"),
+            ..Member::default()
+        };
+        let members = [(1, member("a", "10.0.0.1")), (2, member("b", "10.0.0.2"))].into();
+        let cluster = ClusterState { members, ..ClusterState::default() };
+        let names = |host: &str, port| {
+            let section = StandbyCluster { host: Some(host.into()), port, ..Default::default() };
+            own_member(&cluster, &section)
+        };
+        assert_eq!(names("10.0.0.9,10.0.0.2", Some(5433)).as_deref(), Some("b"));
+        assert_eq!((names("10.0.0.2", None), names("10.0.0.9", Some(5433))), (None, None));
+    }
+
+    #[actix::test]
+    async fn a_section_that_names_a_member_is_refused_unless_it_is_there() {
+        let node = MadeUp::new("");
+        let section = json!({"standby_cluster": {"host": "10.0.0.2", "port": 5432}});
+        let refused = check_section(&node.context, &section).await.expect_err("it is n2");
+        assert!(refused.says("a member of this very cluster"), "{refused}");
+        node.see(|view| view.cluster.config = Some(section.clone()));
+        assert_eq!(check_section(&node.context, &section).await, Ok(()), "nothing changes");
+        assert_eq!(check_section(&node.context, &json!({"ttl": 30})).await, Ok(()));
+    }
+}

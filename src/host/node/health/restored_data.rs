@@ -1,0 +1,131 @@
+//! Notices data that a person puts into the data directory while the node waits to copy the cluster. They may be the
+//! only copy that can lead, and without a leader the wait has no end.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::datadir::size::exact_bytes_in;
+use surus_pure::cluster::facts::{DataDirectory, Phase};
+use surus_pure::problem::{Problem, problem};
+
+/// Pause between two looks. Data count once their size has not changed for so long: `cp` may write the control file
+/// long before the last table, and no server may start on a part.
+const STEP: Duration = Duration::from_secs(5);
+
+/// Looks for such data for as long as the daemon runs.
+pub async fn watch_for_data(context: Rc<NodeContext>) {
+    let mut bytes = None;
+    loop {
+        tokio::time::sleep(STEP).await;
+        bytes = look(&context, bytes).await;
+    }
+}
+
+/// Notes whether data are there, of which the last look found `before` bytes; returns their size now.
+async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
+    let runs = context.seen.borrow().server.postmaster_alive;
+    let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
+        Some(server) => blocking(move || bytes_of_others(&server, runs)).await.and_then(|it| it),
+        None => Ok(None),
+    };
+    let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();
+    let server = &mut context.seen.borrow_mut().server;
+    // A server is started on them when they are complete.
+    server.data_is_back = bytes.is_some() && (bytes == before || runs);
+    if server.data_is_back {
+        tracing::info!("the data directory holds a cluster that this node has not copied there");
+        context.wake.cycle.notify_one();
+    }
+    bytes
+}
+
+fn waits_for_copy(context: &NodeContext) -> bool {
+    let seen = context.seen.borrow();
+    let has_none = matches!(seen.server.data, DataDirectory::Empty | DataDirectory::Incomplete);
+    has_none && seen.phase() == Phase::Building
+}
+
+/// The size of a cluster that is not a copy of this node's; `None`: there is none. The mark is read last: a copy has
+/// it before its first file. Where a server `runs` the size decides nothing, and is 0. Blocks.
+fn bytes_of_others(server: &Server, runs: bool) -> Result<Option<u64>, Problem> {
+    let files = server.files();
+    let is_cluster = files.is_there(&server.data_dir.join("global/pg_control"))?;
+    let bytes = || if runs { Ok(0) } else { exact_bytes_in(files, &server.data_dir) };
+    let is_others = is_cluster && server.unfinished()?.is_none();
+    is_others.then(bytes).transpose().map_err(|problem| {
+        problem!(
+            "the data that were put into the data directory are not used yet: {problem}; \
+             complete them, and give all of them to PostgreSQL's account"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::flow::node::State;
+
+    /// A node that waits for a copy, with a control file in its data directory.
+    fn waiting() -> (MadeUp, Server) {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        fs::create_dir_all(server.data_dir.join("global")).expect("mkdir");
+        fs::write(server.data_dir.join("global/pg_control"), "control").expect("written");
+        node.context.seen.borrow_mut().node_state = Some(State::Building);
+        node.context.seen.borrow_mut().server.data = DataDirectory::Empty;
+        (node, server)
+    }
+
+    fn is_back(node: &MadeUp) -> bool {
+        node.context.seen.borrow().server.data_is_back
+    }
+
+    /// PostgreSQL would recover, and accept writes, on a part of its tables. Promise P4.
+    #[actix::test]
+    async fn data_count_once_they_grow_no_more() {
+        let (node, server) = waiting();
+        let first = look(&node.context, None).await;
+        assert!(!is_back(&node), "it was seen once");
+        fs::write(server.data_dir.join("table"), "rows").expect("written");
+        let second = look(&node.context, first).await;
+        assert!(!is_back(&node), "it has grown");
+        look(&node.context, second).await;
+        assert!(is_back(&node));
+        node.context.seen.borrow_mut().server.postmaster_alive = true;
+        look(&node.context, first).await;
+        assert!(is_back(&node), "a server that runs may write without end");
+    }
+
+    /// What could not be read counted as 0 bytes, and so as a copy that has ended. Promise P4.
+    #[actix::test]
+    async fn data_of_which_a_part_cannot_be_seen_do_not_count() {
+        let (node, server) = waiting();
+        let wal = node.dir.path().join("wal");
+        fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it has one");
+        std::os::unix::fs::symlink(&wal, server.data_dir.join("pg_wal")).expect("symlink");
+        let two_looks = async || look(&node.context, look(&node.context, None).await).await;
+        two_looks().await;
+        assert!(!is_back(&node));
+        assert!(node.context.seen.borrow().warned.contains("pg_wal: No such file"));
+        fs::create_dir(&wal).expect("mkdir");
+        two_looks().await;
+        assert!(is_back(&node));
+    }
+
+    /// A copy that stands still for a while would be called off, and begun anew.
+    #[actix::test]
+    async fn the_own_copy_is_nobody_elses() {
+        let (node, server) = waiting();
+        server.mark_unfinished("basebackup").expect("marked");
+        assert_eq!(look(&node.context, None).await, None);
+        server.mark_finished().expect("unmarked");
+        assert!(look(&node.context, None).await.is_some());
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        assert_eq!(look(&node.context, None).await, None, "no other node has its files counted");
+    }
+}

@@ -1,0 +1,206 @@
+use serde_json::json;
+
+use super::*;
+use crate::node::state::local::Called;
+use crate::node::testing::MadeUp;
+use surus_pure::cluster::sql_facts::SqlFacts;
+
+/// Spec: HK-1.
+#[test]
+fn a_crashed_leader_that_lost_its_lease_is_told_once() {
+    let (leads, stands) = (Some(Role::Primary), Some(Role::StandbyLeader));
+    assert!(leads_no_more(leads, false, false, false));
+    assert!(leads_no_more(stands, false, false, false));
+    assert!(!leads_no_more(leads, false, false, true), "it is being brought back");
+    assert!(!leads_no_more(leads, true, false, false), "on_stop said it");
+    assert!(!leads_no_more(leads, false, true, false), "it runs: on_stop comes");
+    for told in [None, Some(Role::Demoted), Some(Role::Replica)] {
+        assert!(!leads_no_more(told, false, false, false), "{told:?}");
+    }
+    assert_eq!(of_start(Some(Role::Demoted), Role::Replica, false), Action::OnRoleChange);
+    assert_eq!(of_start(Some(Role::Demoted), Role::Primary, false), Action::OnRoleChange);
+}
+
+#[test]
+fn a_start_that_changes_the_role_is_only_that() {
+    assert_eq!(of_start(None, Role::StandbyLeader, false), Action::OnStart);
+    assert_eq!(of_start(Some(Role::Primary), Role::Primary, false), Action::OnStart);
+    assert_eq!(of_start(Some(Role::Primary), Role::Primary, true), Action::OnRestart);
+    let (replica, leads) = (Some(Role::Replica), Role::StandbyLeader);
+    assert_eq!(of_start(replica, leads, true), Action::OnRoleChange);
+}
+
+/// Spec: SC-21.
+#[test]
+fn data_that_follow_another_cluster_from_now_on_change_their_role() {
+    assert_eq!(of_creation(Role::StandbyLeader, true), Action::OnRoleChange);
+    assert_eq!(of_creation(Role::StandbyLeader, false), Action::OnStart);
+    assert_eq!(of_creation(Role::Primary, true), Action::OnStart);
+}
+
+#[test]
+fn a_cluster_that_follows_another_begins_as_that() {
+    let follows = json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}});
+    assert_eq!(role_at_creation(Some(&follows)), Role::StandbyLeader);
+    assert_eq!(role_at_creation(Some(&json!({"ttl": 20}))), Role::Primary);
+    assert_eq!(role_at_creation(None), Role::Primary);
+}
+
+/// Its script may move an address to it.
+#[actix::test]
+async fn a_standby_that_begins_to_lead_is_told_while_it_serves() {
+    let node = MadeUp::new("");
+    node.configure(&json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}}));
+    let told = |serves: bool, before: Option<Role>, holder| {
+        node.lease(holder);
+        node.context.seen.borrow_mut().server.sql = serves.then(SqlFacts::default);
+        node.context.seen.borrow_mut().called.role = before;
+        leads_standbys(&node.context);
+        node.context.seen.borrow().called.role
+    };
+    let replica = Some(Role::Replica);
+    assert_eq!(told(true, replica, 1), Some(Role::StandbyLeader));
+    assert_eq!(told(false, replica, 1), replica, "its start will say it");
+    assert_eq!(told(true, None, 1), None, "nobody was told of its start");
+    assert_eq!(told(true, replica, 2), replica, "another one leads");
+}
+
+/// The words that the script writes down which is called then.
+async fn words(node: &MadeUp, call: impl FnOnce(&Rc<NodeContext>)) -> String {
+    call(&node.context);
+    let note = node.dir.path().join("told");
+    for _ in 0..1000 {
+        let text = std::fs::read_to_string(&note).unwrap_or_default();
+        if let Some(words) = text.strip_suffix('\n') {
+            std::fs::remove_file(&note).expect("it is there");
+            return words.to_owned();
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("no script was called");
+}
+
+/// The first one goes on until a newer one ends it.
+#[actix::test]
+async fn each_occasion_is_told_with_the_role_of_then() {
+    let script = "sh -c 'echo $1 $2 >> DIR/told; test $1 != on_start || sleep 60' script";
+    let occasions = ["on_start", "on_stop", "on_restart", "on_reload", "on_role_change"];
+    let scripts = occasions.map(|occasion| format!("{occasion}: \"{script}\"")).join(", ");
+    let node = MadeUp::new(&format!("  callbacks: {{{scripts}}}\n"));
+    let after = |state: Option<State>, role: Role| {
+        node.context.seen.borrow_mut().node_state = state;
+        node.context.seen.borrow_mut().called = Called { role: Some(role), stop: false };
+    };
+    node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+    node.context.seen.borrow_mut().shown.role = Role::Primary;
+    node.lease(2);
+    let (replica, primary) = (Role::Replica, Role::Primary);
+    assert_eq!(words(&node, |context| started(context, replica)).await, "on_start replica");
+    after(Some(State::Restarting), replica);
+    assert_eq!(words(&node, |context| started(context, replica)).await, "on_restart replica");
+    assert_eq!(words(&node, reloaded).await, "on_reload replica", "not that of the last poll");
+    assert_eq!(words(&node, |context| pointed(context, true)).await, "on_reload replica");
+    after(None, Role::StandbyLeader);
+    assert_eq!(words(&node, |context| pointed(context, false)).await, "on_role_change replica");
+    for (state, role, told) in [
+        (State::ShuttingDown, primary, "on_stop primary"),
+        (State::SwitchingOver, primary, "on_stop demoted"),
+        (State::SwitchingOver, replica, "on_stop replica"),
+    ] {
+        after(Some(state), role);
+        assert_eq!(words(&node, |context| stopped(context, role)).await, told);
+    }
+    after(None, primary);
+    assert_eq!(words(&node, |context| gave_up(context)).await, "on_role_change demoted");
+    assert_eq!(node.context.seen.borrow().called.role, Some(Role::Demoted));
+}
+
+/// Scripts move an address by the role, and tell by the rest whether they come late.
+#[actix::test]
+async fn a_script_is_told_of_the_scope_the_leader_and_the_epoch() {
+    let script = "sh -c 'echo $* $SURUS_LEADER $SURUS_EPOCH >> DIR/told' script";
+    let node = MadeUp::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
+    stopped(&node.context, Role::Primary);
+    let running = node.context.callbacks.borrow_mut().take_running();
+    assert!(running.is_empty(), "there is no cluster yet");
+    node.lease(2);
+    node.see(|view| view.cluster.epoch = 3);
+    let told = words(&node, |context| stopped(context, Role::Primary)).await;
+    assert_eq!(told, "on_stop primary demo n2 3");
+}
+
+/// Each would end the one before it half way, whatever that holds.
+#[actix::test]
+async fn callbacks_wait_for_their_turn_where_they_are_to() {
+    let script = "sh -c 'sleep 0.2; echo $1 >> DIR/told' script";
+    let scripts = format!("{{on_start: \"{script}\", on_stop: \"{script}\"}}");
+    let node = MadeUp::new(&format!("  callbacks_mode: queue\n  callbacks: {scripts}\n"));
+    node.lease(2);
+    started(&node.context, Role::Replica);
+    stopped(&node.context, Role::Replica);
+    finish(&node.context).await;
+    let told = std::fs::read_to_string(node.dir.path().join("told")).expect("they ran");
+    assert_eq!(told, "on_start\non_stop\n");
+}
+
+/// They end with the daemon: half a script would leave the leader's address on this host.
+#[actix::test]
+async fn callbacks_of_a_stop_are_waited_for() {
+    let script =
+        "sh -c 'until test -e DIR/go; do sleep 0.01; done; sleep 0.3; echo $1 > DIR/told' script";
+    let node = MadeUp::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
+    node.lease(2);
+    let is_told = || node.dir.path().join("told").exists();
+    stopped(&node.context, Role::Primary);
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    finish(&node.context).await;
+    assert!(!is_told(), "PostgreSQL runs on: it is paused");
+    std::fs::write(node.dir.path().join("go"), "").expect("written");
+    node.context.seen.borrow_mut().server.postmaster_alive = false;
+    finish(&node.context).await;
+    assert!(is_told());
+}
+
+/// A script that holds an address for it would hold it for ever, or be called again and again.
+#[actix::test]
+async fn a_leader_that_crashes_after_a_restart_is_demoted_once() {
+    let node = MadeUp::new("");
+    node.lease(2);
+    node.context.seen.borrow_mut().node_state = Some(State::ShuttingDown);
+    stopped(&node.context, Role::Primary);
+    started(&node.context, Role::Primary);
+    gave_up(&node.context);
+    assert_eq!(node.context.seen.borrow().called.role, Some(Role::Demoted));
+}
+
+/// A switchover is no stop for the scripts: they release what belongs to the leader.
+#[actix::test]
+async fn a_stop_is_told_unless_it_is_half_a_restart() {
+    let node = MadeUp::new("");
+    let told = |state| {
+        node.context.seen.borrow_mut().node_state = state;
+        node.context.seen.borrow_mut().called.stop = false;
+        stopped(&node.context, Role::Primary);
+        node.context.seen.borrow().called.stop
+    };
+    assert!(told(Some(State::ShuttingDown)) && told(Some(State::SwitchingOver)));
+    assert!(!told(Some(State::Restarting)));
+}
+
+/// The next change of role is then called as one.
+#[actix::test]
+async fn a_server_from_before_the_daemon_is_told_of_once_it_serves() {
+    let node = MadeUp::new("");
+    let told = |state, serves: bool, before: Option<Role>| {
+        node.context.seen.borrow_mut().node_state = Some(state);
+        node.context.seen.borrow_mut().server.sql = serves.then(SqlFacts::default);
+        node.context.seen.borrow_mut().called.role = before;
+        node.context.seen.borrow_mut().shown.role = Role::Primary;
+        adopted(&node.context);
+        node.context.seen.borrow().called.role
+    };
+    assert_eq!(told(State::Leading, true, None), Some(Role::Primary));
+    assert_eq!(told(State::Leading, false, None), None);
+    assert_eq!(told(State::Deciding, true, None), None);
+    assert_eq!(told(State::Leading, true, Some(Role::Demoted)), Some(Role::Demoted));
+}

@@ -1,0 +1,118 @@
+//! Another key for this node when the present one is old enough (SEC-15), if the cluster's configuration asks for that.
+//!
+//! A note beside the Raft log says since when the key is in use. One that an operator has changed begins anew.
+//!
+//! Absent on purpose: a date by the log. A clock that is wrong changes a key early or late, which does no harm.
+use std::io;
+use std::path::Path;
+
+use tokio::sync::oneshot;
+
+use crate::consensus::key_rotation::Rekey;
+use crate::node::NodeContext;
+use crate::os::procfs::blocking;
+use crate::os::{clock, private_file};
+use surus_pure::problem::{Problem, ResultExt};
+
+/// The note in `raft.data_dir`: the key, and the second since 1970 at which it was seen first.
+const NOTE: &str = "key-since";
+/// The youngest key that is replaced, in seconds. Each node proves its last few keys: a member that was away for longer
+/// than these lasted could talk to no other, and `365` is easily written for `365d`.
+const AFTER_S_MIN: u64 = 86_400;
+/// The time between the changes of two members, in seconds.
+const APART_S: u64 = 3_600;
+
+/// Draws another key if that is due; true if it did.
+///
+/// # Errors
+/// The note cannot be used, or the key not be changed now: it is tried again.
+pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
+    let (view, after_s) = (context.view(), context.dynamic().rekey_after_ms / 1000);
+    let members = &view.cluster.members;
+    let own = members.get(&view.own_id).and_then(|own| own.key);
+    let Some(key) = own.filter(|_| after_s > 0) else { return Ok(false) };
+    let place = members.keys().take_while(|id| **id != view.own_id).count() as u64;
+    let (note, now_s) = (context.config().raft.data_dir.join(NOTE), clock::epoch_s());
+    let shown = note.display().to_string();
+    let since_s = blocking(move || since(&note, &key.to_string(), now_s)).await?.context(shown)?;
+    if !is_due(now_s.saturating_sub(since_s), after_s, place) {
+        return Ok(false);
+    }
+    let (reply, drawn) = oneshot::channel();
+    context.consensus.do_send(Rekey(reply));
+    let key = drawn.await.context("no key was drawn")??;
+    tracing::info!("has the key {key} from now on, as rekey_after says");
+    Ok(true)
+}
+
+/// The members change theirs one after the other; `place` is this one's.
+fn is_due(age_s: u64, after_s: u64, place: u64) -> bool {
+    age_s >= after_s.max(AFTER_S_MIN) + APART_S * place
+}
+
+/// The time since which this key is in use: from now on, unless the note names it.
+fn since(note: &Path, key: &str, now_s: u64) -> io::Result<u64> {
+    let text = private_file::read(note)?.unwrap_or_default();
+    let noted = text.trim().split_once(' ').filter(|(known, _)| *known == key);
+    if let Some(since_s) = noted.and_then(|(_, since_s)| since_s.parse().ok()) {
+        return Ok(since_s);
+    }
+    private_file::write_for_good(note, &format!("{key} {now_s}\n"))?;
+    Ok(now_s)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::node_key::NodeKey;
+    use surus_pure::cluster::state::Member;
+
+    /// Spec: SEC-15.
+    #[test]
+    fn a_key_is_in_use_since_it_was_seen_first() {
+        let place = tempfile::tempdir().expect("a directory");
+        let note = place.path().join(NOTE);
+        let seen = |key: &str, now_s: u64| since(&note, key, now_s).expect("it can be noted");
+        assert_eq!([seen("ab", 5), seen("ab", 9), seen("cd", 11), seen("cd", 12)], [5, 5, 11, 11]);
+        std::fs::write(&note, "cd soon").expect("written");
+        assert_eq!(seen("cd", 20), 20, "it was damaged");
+    }
+
+    /// Two changes at once would cut off a member that was away meanwhile from both.
+    /// Spec: SEC-15.
+    #[test]
+    fn members_change_their_keys_one_after_the_other() {
+        let year_s = 365 * 86_400;
+        let due = |place: u64| (0..).step_by(900).find(|more| is_due(year_s + more, year_s, place));
+        assert_eq!([due(0), due(1), due(2)], [Some(0), Some(3_600), Some(7_200)]);
+        assert!(!is_due(86_399, 365, 0) && is_due(86_400, 365, 0), "days were meant");
+    }
+
+    /// A saved state from before would not be believed.
+    /// Spec: SEC-15.
+    #[actix::test]
+    async fn no_key_changes_by_itself_unless_the_configuration_says_so() {
+        let node = MadeUp::new("");
+        let key = Some(NodeKey([7; 32]));
+        node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
+        assert_eq!(renew(&node.context).await, Ok(false));
+        assert!(!node.dir.path().join("state").join(NOTE).exists());
+    }
+
+    /// Each look would draw another one, and a member that was away for a minute could talk to no other. Rule SEC-15.
+    #[actix::test]
+    async fn a_key_is_replaced_only_when_it_is_old() {
+        let node = MadeUp::new("");
+        node.configure(&serde_json::json!({"rekey_after": 30 * 86_400}));
+        let key = Some(NodeKey([7; 32]));
+        node.see(|view| drop(view.cluster.members.insert(1, Member { key, ..Member::default() })));
+        let place = node.dir.path().join("state");
+        std::fs::create_dir_all(&place).expect("mkdir");
+        assert_eq!(renew(&node.context).await, Ok(false), "it was seen first just now");
+        let noted = std::fs::read_to_string(place.join(NOTE)).expect("it is noted");
+        let (key, _) = noted.split_once(' ').expect("with its time");
+        std::fs::write(place.join(NOTE), format!("{key} 1\n")).expect("written");
+        renew(&node.context).await.expect_err("no consensus is here to draw the next one");
+    }
+}

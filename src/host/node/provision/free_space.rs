@@ -1,0 +1,205 @@
+//! Checks that the disk has room for a repair. A refusal changes nothing; the flow asks again.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::archive::pending_wal;
+use crate::node::standby::source;
+use crate::postgres::Server;
+use crate::postgres::client::error::{Refusal, sqlstate};
+use crate::postgres::datadir::free_space::size_of;
+use crate::postgres::provision::rewind_space::source_files;
+use crate::postgres::wal::prune::wal_of;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::loss::parted;
+use surus_pure::operation::{Source, WipePermission};
+use surus_pure::postgres::history::Lineage;
+use surus_pure::problem::{Problem, problem};
+
+/// Checks the room for a copy of this source. Present data that is removed for it counts as free.
+///
+/// # Errors
+/// The room does not suffice; the sentence names what may be removed.
+pub async fn for_copy(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    source: Option<&Source>,
+) -> Result<(), Problem> {
+    // Data that is moved aside keeps its disk space.
+    let stays = must_preserve(context, server)?;
+    let checked = server.has_room(size(context, source).await, !stays).await;
+    checked.map_err(|problem| match stays {
+        true => problem!(
+            "{problem}; the present content of the data directory is preserved and needs its disk \
+             space, unless you discard it with `surus ctl reinit --force`"
+        ),
+        false => problem,
+    })
+}
+
+/// Returns true if a new copy must not replace the content of the data directory, which is then
+/// moved aside (promise P4). That content is the result of a failed pg_rewind, a restored backup, a
+/// cluster that the operator put there, or the rest of an interrupted move.
+pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+    if server.is_partly_moved()? {
+        return Ok(true);
+    }
+    let permission = context.flows.borrow().running_build().map(|(_, it)| it.permission.clone());
+    if matches!(permission, Some(WipePermission::Operator { .. })) {
+        return Ok(false);
+    }
+    Ok(server.unfinished()?.as_deref() == Some("rewind")
+        || server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping())
+        || server.holds_other_data()?)
+}
+
+/// Checks that a rejoining node has the minimum of free disk space for pg_rewind. The exact
+/// requirement is checked immediately before pg_rewind runs.
+///
+/// # Errors
+/// The room does not suffice; the sentence names what may be removed.
+pub async fn for_rewind(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let rejoins = context.seen.borrow().phase() == Phase::Rejoining;
+    if !rejoins || context.settings().use_pg_rewind != Some(true) {
+        return Ok(());
+    }
+    server.has_room(None, false).await
+}
+
+/// Makes room for the source's WAL on the disk of pg_wal while a node rejoins whose WAL has gone another way: it may
+/// have been full of WAL that is not read again.
+///
+/// # Errors
+/// The room does not suffice all the same; the sentence names what may be removed.
+pub async fn for_wal(
+    context: &NodeContext,
+    server: &Server,
+    (source, lineage): (&Source, &Lineage),
+) -> Result<(), Problem> {
+    if context.seen.borrow().phase() != Phase::Rejoining {
+        return Ok(());
+    }
+    let theirs = wal_of(&source::superuser_at(&context.postgresql()?, source)).await;
+    free_wal_space(context, server, lineage, theirs).await
+}
+
+/// Removes WAL that is no longer needed if `wanted` bytes do not fit on the file system of pg_wal.
+async fn free_wal_space(
+    context: &NodeContext,
+    server: &Server,
+    lineage: &Lineage,
+    wanted: u64,
+) -> Result<(), Problem> {
+    let timeline = server.control().await?.position().0;
+    let ours = server.own_history(timeline)?;
+    let Some(left) = parted(timeline, ours.as_deref(), lineage, false) else { return Ok(()) };
+    let waiting = pending_wal::without_note(context, server).await?;
+    server.make_room_for_wal(wanted, left.at, waiting).await
+}
+
+/// Checks that everything pg_rewind will copy from `source` fits on its file system. A pg_rewind
+/// that runs out of space leaves an unusable data directory.
+pub(crate) async fn for_rewind_from(
+    context: &NodeContext,
+    server: &Server,
+    (source, lineage): (&Source, &Lineage),
+) -> Result<(), Problem> {
+    let listed = match source::rewind_session(&context.postgresql()?, source).await {
+        Ok(session) => source_files(&session).await.map_err(classify),
+        Err(refusal) => Err(refusal),
+    };
+    let files = match listed {
+        Ok(files) => files,
+        Err(refusal) if refusal.is_transient() => return Err(refusal.into()),
+        // pg_rewind needs the same login and functions, and fails before its first change without
+        // them. Waiting would prevent the new copy that follows such a failure.
+        Err(refusal) => {
+            let problem = Problem::from(refusal);
+            tracing::warn!(%problem, "could not calculate the disk space that pg_rewind needs");
+            return Ok(());
+        }
+    };
+    let mut growth = server.rewind_growth(files.clone()).await?;
+    if let Some(wanted) = growth.iter().find(|one| one.holds_wal).map(|one| one.bytes) {
+        free_wal_space(context, server, lineage, wanted).await?;
+        // pg_rewind copies a removed segment again if the source still has it.
+        growth = server.rewind_growth(files).await?;
+    }
+    server.check_growth(growth).await
+}
+
+/// Separates errors that the source will report again from a lost connection (SQLSTATE class 08 or
+/// none), a cancelled statement or a shutdown (class 57).
+fn classify(problem: Problem) -> Refusal {
+    let text = problem.to_string();
+    match sqlstate(&text).is_none_or(|code| code.starts_with("08") || code.starts_with("57")) {
+        true => Refusal::Failed(problem),
+        false => Refusal::Denied(problem),
+    }
+}
+
+/// Checks the room for a new copy beside the data that is about to be moved aside.
+///
+/// # Errors
+/// The room does not suffice; the sentence names what may be removed.
+pub async fn beside(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let source = context.flows.borrow().upstream_in_use().flatten();
+    server.has_room(size(context, source.as_ref()).await, false).await
+}
+
+/// Size of the source in bytes; `None`: unknown, as for a remote cluster, which may not know our
+/// superuser.
+async fn size(context: &NodeContext, source: Option<&Source>) -> Option<u64> {
+    let source = source.filter(|source| !source.is_remote())?;
+    size_of(&source::superuser_at(&context.postgresql().ok()?, source)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::{answering, control_data, write_segment};
+    use surus_pure::flow::node::State;
+    use surus_pure::postgres::history::Switch;
+    use surus_pure::postgres::lsn::Lsn;
+
+    const LOGINS: &str = "  authentication: {superuser: {username: boss, sslmode: disable}, \
+        replication: {username: rep}}\n";
+
+    /// The member n2, whose PostgreSQL gives this answer to each question.
+    async fn answers(size: u64) -> Source {
+        let to = answering(move |_| vec![size.to_string()]).await;
+        Source { member: "n2".into(), host: to.host, port: to.port, slot: None }
+    }
+
+    /// The old data would be moved aside, and the next copy fill the disk for hours.
+    #[actix::test]
+    async fn a_copy_beside_the_old_data_needs_the_size_of_its_source() {
+        let node = MadeUp::new(LOGINS);
+        node.has_full_disk();
+        node.follow(&answers(1000 << 20).await);
+        let server = node.context.server().expect("it has one");
+        let refused = beside(&node.context, &server).await.expect_err("nothing is free");
+        assert!(refused.says("1064 MB are needed"), "{refused}");
+    }
+
+    /// A power cut takes PostgreSQL's notes of it, and no other node archives it: there would be a gap for ever.
+    #[actix::test]
+    async fn no_room_is_made_by_wal_that_is_not_archived() {
+        let archive = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";
+        let node = MadeUp::new(&format!("{archive}{LOGINS}"));
+        node.install_programs();
+        node.install("pg_controldata", &control_data("in production"));
+        node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
+        let server = node.context.server().expect("it has one");
+        std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
+        let names = [1, 2, 3].map(|number| write_segment(&server, number));
+        let first = format!("pg_wal/archive_status/{}.done", names[0]);
+        std::fs::write(server.data_dir.join(first), "").expect("written");
+        let history = vec![Switch { timeline: 1, at: Lsn(0x400_0000) }];
+        let lineage = Lineage { timeline: 2, history, ..Lineage::default() };
+        let source = answers(u64::MAX).await;
+        for_wal(&node.context, &server, (&source, &lineage)).await.expect("this disk has room");
+        let left = names.map(|name| server.data_dir.join("pg_wal").join(name).exists());
+        assert_eq!(left, [false, true, true]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Progress of the copy that is being made here, as REST shows it.
+use crate::node::NodeContext;
+use crate::node::state::local::CopyOutput;
+use crate::os::clock;
+use crate::postgres::provision::progress::News;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::flow::replica_build::{ReplicaBuild, State};
+use surus_pure::machine::Flow;
+
+/// Number of lines of a method's output that are shown.
+const LINES_SHOWN: usize = 5;
+const LINE_CHARS_MAX: usize = 300;
+
+/// Takes over a report of the running copy.
+pub fn note(context: &NodeContext, news: News) {
+    match news {
+        News::Bytes(seen) => {
+            context.copying.borrow_mut().seen = seen;
+            context.wake.poll.notify_one();
+        }
+        News::Said(line) => {
+            tracing::debug!(line, "the method says");
+            let live = &mut *context.copying.borrow_mut();
+            live.lines.push(line.chars().take(LINE_CHARS_MAX).collect());
+            let excess = live.lines.len().saturating_sub(LINES_SHOWN);
+            live.lines.drain(..excess);
+        }
+    }
+}
+
+/// Progress of the running build; `None`: none runs.
+pub fn progress(context: &NodeContext) -> Option<BuildProgress> {
+    let flows = context.flows.borrow();
+    let (state, known) = flows.running_build()?;
+    let mut progress = known.progress(*state)?;
+    let until = context.machines.borrow().get(ReplicaBuild::ID)?.1.until;
+    add_output(&mut progress, *state, &context.copying.borrow());
+    let until = until.filter(|_| matches!(state, State::BackingOff | State::WaitingToStart));
+    progress.next_attempt_s = until.map(|at| at.saturating_sub(clock::now()).div_ceil(1000));
+    Some(progress)
+}
+
+/// The copy is in service: the method that made it works.
+pub fn note_service(context: &NodeContext) {
+    let flows = context.flows.borrow();
+    let build = flows.running_build().map(|(_, build)| build);
+    if let Some(method) = build.and_then(|build| build.methods.get(build.method)) {
+        context.tried_methods.borrow_mut().note(&method.name, clock::epoch_s());
+    }
+}
+
+/// Adds what the copying program reports to the progress of a build in this state.
+fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
+    progress.last_lines = live.lines.clone();
+    if matches!(state, State::Waiting | State::Leaderless | State::BackingOff) {
+        return;
+    }
+    let seen = live.seen;
+    (progress.bytes_done, progress.bytes_total) = (seen.bytes_done, seen.bytes_total);
+    progress.bytes_per_second = seen.bytes_per_second;
+    if state != State::Copying {
+        return;
+    }
+    let left = seen.bytes_total.saturating_sub(seen.bytes_done);
+    let eta = left.checked_div(seen.bytes_per_second);
+    progress.eta_s = eta.filter(|_| seen.bytes_total > 0);
+    let waits = live.lines.last().is_some_and(|line| line.contains("waiting for checkpoint"));
+    if waits && seen.bytes_done == 0 {
+        progress.phase = String::from("waiting for a checkpoint of the source");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::provision::progress::CopyProgress;
+    use surus_pure::flow::node::Node;
+    use surus_pure::machine::{Machine, Record};
+    use surus_pure::operation::{ReinitOptions, WipePermission};
+    use surus_pure::view::MachineView;
+
+    #[test]
+    fn the_time_that_is_left_is_told_while_bytes_come() {
+        let shown = |state, bytes_done, bytes_total, line: &str| {
+            let seen =
+                CopyProgress { bytes_done, bytes_total, bytes_per_second: 10, is_received: false };
+            let mut progress = BuildProgress::default();
+            add_output(&mut progress, state, &CopyOutput { seen, lines: vec![line.into()] });
+            (progress.bytes_done, progress.eta_s, !progress.phase.is_empty())
+        };
+        let waits = "pg_basebackup: initiating base backup, waiting for checkpoint to complete";
+        assert_eq!(shown(State::Copying, 0, 0, waits), (0, None, true));
+        assert_eq!(shown(State::Copying, 100, 1100, waits), (100, Some(100), false));
+        assert_eq!(shown(State::Copying, 100, 0, ""), (100, None, false), "of an unknown size");
+        assert_eq!(shown(State::Verifying, 1100, 1100, ""), (1100, None, false));
+        assert_eq!(shown(State::BackingOff, 100, 1100, ""), (0, None, false));
+    }
+
+    /// It waits for the next attempt while it backs off, or for the next start; any other state has a
+    /// limit at most.
+    #[actix::test]
+    async fn the_next_attempt_of_a_build_is_told_in_seconds() {
+        let next_attempt_s = |state: &str| {
+            let node = MadeUp::new("");
+            let permission = WipePermission::OwnLeftovers;
+            let build = ReplicaBuild::new("n1", permission, vec![], ReinitOptions::default());
+            let mut flows = node.context.flows.borrow_mut();
+            flows.note(&at("building", Node::default()));
+            flows.note(&at(state, build));
+            drop(flows);
+            let until = Some(clock::now() + 9_000);
+            let view = MachineView { until, ..MachineView::default() };
+            node.context.machines.borrow_mut().insert(ReplicaBuild::ID.into(), (1, view));
+            progress(&node.context).expect("it runs").next_attempt_s
+        };
+        assert_eq!((next_attempt_s("backing_off"), next_attempt_s("copying")), (Some(9), None));
+        assert_eq!(next_attempt_s("waiting_to_start"), Some(9));
+    }
+
+    /// A machine of this flow in this state.
+    fn at<F: Flow>(state: &str, knowledge: F) -> Machine<F> {
+        let record = Machine::start(knowledge).1.record;
+        Machine::resume(Record { to: state.into(), ..record }).0
+    }
+
+    #[actix::test]
+    async fn the_last_lines_of_a_tool_are_shown() {
+        let node = MadeUp::new("");
+        for number in 1..=7 {
+            note(&node.context, News::Said(format!("{number}{}", "x".repeat(LINE_CHARS_MAX))));
+        }
+        let seen = CopyProgress { bytes_done: 5, ..CopyProgress::default() };
+        note(&node.context, News::Bytes(seen));
+        let live = node.context.copying.borrow();
+        let begins: String = live.lines.iter().flat_map(|line| line.chars().next()).collect();
+        assert_eq!((begins.as_str(), live.lines[0].len()), ("34567", LINE_CHARS_MAX));
+        assert_eq!(live.seen, seen);
+    }
+}

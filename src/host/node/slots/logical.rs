@@ -1,0 +1,264 @@
+//! The permanent logical slots of a node: made on the leader, copied to the replicas, and never
+//! passed on to a consumer that would miss changes.
+mod promotion;
+mod restart;
+pub(crate) mod synchronization;
+
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::health::monitor;
+use crate::node::standby::source;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::client::error::sqlstate;
+use crate::postgres::conf::files::ConfFiles;
+use promotion::judge;
+use restart::restart_for_slots;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::slots::logical::{Known, Step};
+use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::cluster::slots::unusable::unusable;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::Decoding;
+use surus_pure::operation::Source;
+use surus_pure::problem::{Problem, ResultExt};
+
+pub use promotion::{drop_unready, lead_on};
+pub use surus_pure::cluster::slots::logical::wanted;
+
+/// File in the state directory with what this node remembers of the slots.
+const NOTE: &str = "logical_slots";
+/// SQLSTATEs of a copy that cannot be moved any more: its WAL is gone, or it is in no state to be used.
+const USELESS: [&str; 2] = ["58P01", "55000"];
+
+/// Notes of the housekeeping on the logical slots.
+#[derive(Default)]
+pub struct Upkeep {
+    /// The slots as remembered; `None`: not read yet.
+    known: Option<Known>,
+    /// True while the file does not hold that: it could not be written.
+    is_unwritten: bool,
+    /// True while a task sees to the slots.
+    is_busy: bool,
+    /// The restarts by which copies take effect here.
+    restarts: Restarts,
+}
+
+/// Number of permanent logical slots whose consumers could go on here.
+pub fn count_ready(context: &NodeContext) -> usize {
+    let wanted = wanted(&context.dynamic());
+    let known = if wanted.is_empty() { None } else { known(context).ok() };
+    known.map_or(0, |known| known.count_ready(&wanted))
+}
+
+/// What this node remembers of the slots.
+///
+/// # Errors
+/// The note cannot be read: whether a copy is ready is not known, and nothing may follow from that.
+pub fn known(context: &NodeContext) -> Result<Known, Problem> {
+    if let Some(known) = &context.seen.borrow().upkeep.logical.known {
+        return Ok(known.clone());
+    }
+    let server = context.server()?;
+    let note = server.state_dir.join(NOTE);
+    let text = server.files().read(&note)?;
+    let known: Known = text.map_or(Ok(Known::default()), |text| {
+        serde_json::from_str(&text)
+            .context(format_args!("{} is damaged: remove it", note.display()))
+    })?;
+    context.seen.borrow_mut().upkeep.logical.known = Some(known.clone());
+    Ok(known)
+}
+
+/// Stores what has changed, or could not be stored the last time.
+async fn remember(context: &NodeContext, server: &Server, now: Known) -> Result<(), Problem> {
+    if known(context)? == now && !context.seen.borrow().upkeep.logical.is_unwritten {
+        return Ok(());
+    }
+    let text = serde_json::to_string(&now).map_err(|error| error.to_string())?;
+    let note = |known, is_unwritten| {
+        let upkeep = &mut context.seen.borrow_mut().upkeep.logical;
+        (upkeep.known, upkeep.is_unwritten) = (Some(known), is_unwritten);
+    };
+    note(now.clone(), true);
+    let server = server.clone();
+    blocking(move || server.files().write_note(&server.state_dir.join(NOTE), &text)).await??;
+    note(now, false);
+    Ok(())
+}
+
+/// This node has led, and is about to start as a standby.
+pub async fn follow_on(context: &NodeContext, server: &Server) {
+    let followed = async {
+        let mut known = known(context)?;
+        known.follow();
+        remember(context, server, known).await
+    };
+    if let Err(problem) = followed.await {
+        tracing::warn!(%problem, "it is not stored that copies of logical slots are not ready");
+    }
+}
+
+/// Sees to the logical slots, with the housekeeping, in a task of its own: PostgreSQL may take long
+/// to make or move one.
+pub fn keep_logical_slots(context: &Rc<NodeContext>) {
+    let idle = wanted(&context.dynamic()).is_empty()
+        && known(context) == Ok(Known::default())
+        && useless(context).is_empty()
+        && synchronization::superseded(context).is_empty();
+    if idle || context.seen.borrow().upkeep.logical.is_busy {
+        return;
+    }
+    context.seen.borrow_mut().upkeep.logical.is_busy = true;
+    let context = context.clone();
+    actix::spawn(async move {
+        if let Err(problem) = see_to_slots(&context).await {
+            context.warn_once(&format!("could not see to the logical slots: {problem}"));
+        }
+        context.seen.borrow_mut().upkeep.logical.is_busy = false;
+    });
+}
+
+fn useless(context: &NodeContext) -> Vec<String> {
+    let seen = context.seen.borrow();
+    seen.server.sql.as_ref().map(|sql| unusable(sql, &context.dynamic())).unwrap_or_default()
+}
+
+async fn see_to_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    monitor::poll(context, 0).await;
+    let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(()) };
+    let (server, wanted) = (context.server()?, wanted(&context.dynamic()));
+    for name in useless(context).iter().filter(|_| !context.view().cluster.is_paused()) {
+        tracing::warn!(
+            name,
+            "no consumer can go on with this logical slot on a standby: it is dropped; `slots` keeps one over a \
+             failover, `ignore_slots` leaves it alone"
+        );
+        server.drop_slot(name).await?;
+    }
+    synchronization::drop_superseded(context, &server).await?;
+    match sql.in_recovery {
+        false if context.view().lease.held => lead(context, &server, &wanted, &sql).await,
+        true => follow(context, &server, &wanted, &sql).await,
+        _ => Ok(()),
+    }
+}
+
+async fn lead(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    wanted: &[(String, Decoding)],
+    sql: &SqlFacts,
+) -> Result<(), Problem> {
+    let known = judge(context, server, wanted, sql).await?;
+    // One that cannot be made keeps none of the others waiting.
+    let mut refused = Vec::new();
+    for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
+        match server.create_logical_slot(name, decoding).await {
+            Ok(()) => {
+                tracing::info!(name, "created a logical slot");
+                monitor::poll(context, 0).await;
+            }
+            Err(problem) => refused.push(format!("slots.{name} was not created: {problem}")),
+        }
+    }
+    if refused.is_empty() { Ok(()) } else { Err(refused.join("; ").into()) }
+}
+
+async fn follow(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    wanted: &[(String, Decoding)],
+    sql: &SqlFacts,
+) -> Result<(), Problem> {
+    let view = context.view();
+    let heard = |id: &RaftId| context.reports(&view).get(*id);
+    let own = (context.id, context.never_leads());
+    let Some(replica) = Replica::beside_leader(own, &view.cluster, sql, heard) else {
+        return Ok(());
+    };
+    let before = known(context)?;
+    let mut now = before.clone();
+    replica.look(wanted, &mut now);
+    let is_new = |name: &str| now.is_ready(name) && !before.is_ready(name);
+    for (name, _) in wanted.iter().filter(|(name, _)| is_new(name)) {
+        tracing::info!(
+            name,
+            "the copy of this logical slot is ready: its consumer could go on here"
+        );
+    }
+    let steps = replica.steps(wanted, &now);
+    remember(context, server, now).await?;
+    let mut waits = Vec::new();
+    for (name, decoding, step) in steps {
+        match step {
+            Step::Copy => {
+                if stage(context, server, name).await? {
+                    waits.push(name);
+                }
+            }
+            Step::Drop => drop_copy(context, server, name).await?,
+            Step::Advance(to) => {
+                let moved = server.advance_logical_slot(name, &decoding.database, to).await;
+                match moved {
+                    Err(problem) if is_useless(&problem.to_string()) => {
+                        tracing::warn!(name, %problem, "this copy of a logical slot is of no use: it is dropped");
+                        drop_copy(context, server, name).await?;
+                    }
+                    moved => moved?,
+                }
+            }
+        }
+    }
+    restart_for_slots(context, server, &waits).await
+}
+
+fn is_useless(refusal: &str) -> bool {
+    sqlstate(refusal).is_some_and(|code| USELESS.contains(&code))
+}
+
+/// Drops this replica's copy of a slot. It is not ready from then on, and not only from the next look on: until
+/// another copy is there, a replica that has one goes first.
+async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
+    let mut known = known(context)?;
+    known.drop_copy(name);
+    remember(context, server, known.clone()).await?;
+    server.drop_slot(name).await?;
+    known.note_dropped(name);
+    remember(context, server, known).await
+}
+
+/// Reads the slot's state from the leader, for the next start; false while the WAL is missing here.
+async fn stage(context: &NodeContext, server: &Server, name: &str) -> Result<bool, Problem> {
+    let view = context.view();
+    let leader = view.cluster.leader().and_then(|leader| view.cluster.member_named(leader));
+    let Some(at) = leader.and_then(|(_, member)| member.host_port()) else { return Ok(false) };
+    let source = Source { host: at.host, port: at.port, ..Source::default() };
+    server.stage_slot(&source::superuser_at(&context.postgresql()?, &source), name).await
+}
+
+/// Puts copied slots into place before a start as a standby, where `files` allow PostgreSQL to start
+/// with them. A failure costs the slots, not the start.
+pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) {
+    let setting = |name: &str| {
+        let found = files.arguments.iter().find_map(|all| all.strip_prefix(&format!("--{name}=")));
+        found.map(str::to_owned)
+    };
+    let decodes = setting("wal_level").as_deref() == Some("logical");
+    let most = setting("max_replication_slots").and_then(|text| text.parse().ok()).unwrap_or(0);
+    let names = wanted(&context.dynamic()).into_iter().map(|(name, _)| name);
+    let names: Vec<String> = names.filter(|_| decodes).collect();
+    let own = server.clone();
+    let work = server.held.changing(move || own.install_slots(&names, most)).await;
+    match work.and_then(|installed| installed) {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => tracing::info!(?names, "copied logical slots of the leader"),
+        Err(problem) => tracing::warn!(%problem, "logical slots were not copied"),
+    }
+    synchronization::set_synced_flags(context, server).await;
+}
+
+#[cfg(test)]
+mod tests;

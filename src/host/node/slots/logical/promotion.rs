@@ -1,0 +1,269 @@
+//! Logical slots at a promotion: copies that are not ready are dropped before a consumer finds them.
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{known, remember, wanted};
+use crate::node::NodeContext;
+use crate::node::health::monitor;
+use crate::os::clock;
+use crate::postgres::Server;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::slots::logical::Known;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::config::Decoding;
+use surus_pure::postgres::history::Switch;
+use surus_pure::problem::Problem;
+
+/// Longest time in ms for which a new leader is asked for its slots, before clients are sent to it all the same.
+const ANSWER_MS_MAX: Millis = 5_000;
+/// Pause between two of these questions.
+const ANSWER_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time for [`drop_unready`]: it holds up the promotion.
+const DROP_MAX: Duration = Duration::from_secs(1);
+
+/// Before a promotion to this timeline: drops the copies that [`judge`] would drop after it. A consumer that looks for
+/// the server that takes writes is there at the first moment. What fails here is left to [`lead_on`].
+pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
+    let Some(useless) = unready(context, timeline) else { return };
+    let dropping = async {
+        for name in &useless {
+            if let Err(problem) = drop_ahead(context, server, name).await {
+                tracing::warn!(name, %problem, "a logical slot that is not ready is still there");
+            }
+        }
+    };
+    tokio::time::timeout(DROP_MAX, dropping).await.ok();
+}
+
+/// Drops a copy, and notes that: one of this name that is there after the promotion was made by its consumer.
+async fn drop_ahead(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
+    if !server.drop_slot(name).await? {
+        return Err("a client uses it".into());
+    }
+    tell_lost(name);
+    let mut known = known(context)?;
+    known.lose(name);
+    remember(context, server, known).await
+}
+
+fn tell_lost(name: &str) {
+    tracing::error!(
+        name,
+        "this logical slot could not follow the change of the leader: its consumer has to begin anew; \
+         create the slot by hand, or take it out of `slots` and put it in again"
+    );
+}
+
+/// The copies here that would not be ready once this standby leads on that timeline; `None`: that is not known.
+fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
+    let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery)?;
+    let left = Some(Switch { timeline: sql.timeline, at: sql.position() });
+    let leads = SqlFacts { in_recovery: false, timeline, left, ..sql };
+    let wanted = wanted(&context.dynamic());
+    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+    let useless = known(context).ok()?.judge(&names, &leads, &context.view().cluster.timelines);
+    Some(useless.into_iter().filter(|name| !is_kept(context, name)).collect())
+}
+
+/// The operator wants this slot at any price.
+fn is_kept(context: &NodeContext, name: &str) -> bool {
+    let dynamic = context.dynamic();
+    dynamic.permanent_slots.iter().any(|slot| slot.keep_unready && slot.name == name)
+}
+
+/// After a promotion, before clients are sent here: as [`judge`], on what is there by now. A failed
+/// step is repeated with the housekeeping, which is due at once then.
+pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
+    let wanted = wanted(&context.dynamic());
+    if wanted.is_empty() && known(context) == Ok(Known::default()) {
+        return;
+    }
+    let judged = match as_leader(context).await {
+        Ok(sql) => judge(context, server, &wanted, &sql).await,
+        Err(problem) => Err(problem),
+    };
+    if let Err(problem) = judged {
+        tracing::error!(%problem, "a logical slot that must not be used may still be there");
+        context.wake.housekeeping.set(true);
+        context.wake.cycle.notify_one();
+    }
+}
+
+/// The facts about the server that was just promoted. It may be too busy for the first poll.
+async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
+    let begun = clock::now();
+    loop {
+        let sql = context.seen.borrow().server.sql.clone();
+        match sql.filter(|sql| !sql.in_recovery) {
+            Some(sql) => return Ok(sql),
+            None if clock::now() > begun + ANSWER_MS_MAX => {
+                return Err("PostgreSQL does not say which slots it has".into());
+            }
+            None => tokio::time::sleep(ANSWER_PAUSE).await,
+        }
+        monitor::poll(context, 0).await;
+    }
+}
+
+/// Drops copies that are not ready at a promotion, and names the slots whose consumers have to begin
+/// anew. They are not made again by themselves: a consumer would miss changes without a word.
+pub(super) async fn judge(
+    context: &NodeContext,
+    server: &Server,
+    wanted: &[(String, Decoding)],
+    sql: &SqlFacts,
+) -> Result<Known, Problem> {
+    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+    let before = known(context)?;
+    let mut now = before.clone();
+    let useless = now.judge(&names, sql, &context.view().cluster.timelines);
+    let (kept, useless): (Vec<String>, Vec<String>) =
+        useless.into_iter().partition(|name| is_kept(context, name));
+    for name in &kept {
+        now.keep(name);
+        tracing::error!(
+            name,
+            "the copy of this logical slot was not ready, and is kept by `keep_unready`: where tables were altered \
+             lately, its consumer may get errors or wrong rows"
+        );
+    }
+    for name in names.iter().filter(|name| now.is_lost(name) && !before.is_lost(name)) {
+        tell_lost(name);
+    }
+    remember(context, server, now.clone()).await?;
+    for name in useless {
+        if server.drop_slot(&name).await? {
+            now.note_dropped(&name);
+            remember(context, server, now.clone()).await?;
+        }
+    }
+    Ok(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::slots::logical::tests::slot;
+    use crate::node::testing::MadeUp;
+    use crate::operations::promote::promote;
+    use crate::postgres::testing::answering;
+
+    /// This replica has a copy of its leader's slot with which no consumer could go on.
+    async fn copy_unready(node: &MadeUp, server: &Server) {
+        let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
+        node.configure(&json!({"slots": {"cdc": logical}}));
+        let mut copied = Known::default();
+        copied.look(&["cdc"], &[slot("cdc")], &[slot("cdc")], 0);
+        remember(&node.context, server, copied).await.expect("it is noted");
+    }
+
+    /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer comes at once.
+    #[actix::test]
+    async fn copies_are_judged_as_soon_as_the_new_leader_answers() {
+        let node = MadeUp::new("");
+        let context = &node.context;
+        let server = context.server().expect("it has one");
+        copy_unready(&node, &server).await;
+        let answers = async {
+            tokio::time::sleep(ANSWER_PAUSE).await;
+            node.answer(SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() });
+        };
+        tokio::join!(lead_on(context, &server), answers);
+        assert!(known(context).expect("it is noted").is_lost("cdc"), "it was not ready");
+        assert!(context.wake.housekeeping.get(), "no PostgreSQL is here to drop it");
+    }
+
+    /// A consumer that looks for the server that takes writes would have gone on with it.
+    /// Spec: SL-48.
+    #[actix::test]
+    async fn a_copy_that_is_not_ready_is_gone_before_the_promotion() {
+        let node = MadeUp::new("");
+        let context = &node.context;
+        let (asks, asked) = std::sync::mpsc::channel();
+        let login = answering(move |question| {
+            asks.send(question.to_owned()).ok();
+            vec![String::new()]
+        });
+        node.runs_at(login.await);
+        let server = context.server().expect("it has one");
+        copy_unready(&node, &server).await;
+        let dropped = async |in_recovery| {
+            let slots = vec![slot("cdc")];
+            node.answer(SqlFacts { in_recovery, timeline: 1, slots, ..SqlFacts::default() });
+            drop_unready(context, &server, 2).await;
+            asked.try_iter().filter(|asked| asked.contains("pg_drop_replication_slot")).count()
+        };
+        assert_eq!((dropped(false).await, dropped(true).await), (0, 1));
+        assert!(known(context).expect("it is noted").is_lost("cdc"), "it is not made anew");
+        let anew = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
+        let judged = judge(context, &server, &wanted(&context.dynamic()), &anew).await;
+        assert!(!judged.expect("it is noted").is_lost("cdc"), "its consumer has made another one");
+    }
+
+    /// Spec: SL-48.
+    #[actix::test]
+    async fn a_promotion_begins_with_the_copies_that_are_not_ready() {
+        let node = MadeUp::armed("");
+        node.runs_at(answering(|_| vec![String::new()]).await);
+        copy_unready(&node, &node.context.server().expect("it has one")).await;
+        let slots = vec![slot("cdc")];
+        node.answer(SqlFacts { in_recovery: true, timeline: 1, slots, ..SqlFacts::default() });
+        promote(&node.context, 2).await.expect_err("no PostgreSQL is here");
+        assert!(known(&node.context).expect("it is noted").is_lost("cdc"));
+    }
+
+    /// It was taken for one that the consumer had made, and stayed.
+    /// Spec: SL-48.
+    #[actix::test]
+    async fn a_copy_that_a_client_uses_is_dropped_when_it_is_free() {
+        let node = MadeUp::new("");
+        let context = &node.context;
+        node.runs_at(answering(|_| vec![String::from("cdc")]).await);
+        let server = context.server().expect("it has one");
+        copy_unready(&node, &server).await;
+        let sql = SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() };
+        // Before the promotion it is left as it is.
+        node.answer(SqlFacts { in_recovery: true, timeline: 1, ..sql.clone() });
+        drop_unready(context, &server, 2).await;
+        for _ in 0..2 {
+            let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
+            assert!(judged.expect("it is noted").is_lost("cdc"), "no consumer may go on with it");
+        }
+    }
+
+    /// The operator knows that no table was altered, and the consumer could not begin anew.
+    /// Spec: SL-48.
+    #[actix::test]
+    async fn a_copy_that_is_not_ready_stays_where_the_operator_wants_it() {
+        let node = MadeUp::new("");
+        let context = &node.context;
+        let server = context.server().expect("it has one");
+        let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
+        let mut kept = logical.clone();
+        kept["keep_unready"] = true.into();
+        node.configure(&json!({"slots": {"cdc": logical, "kept": kept}}));
+        let mut copied = Known::default();
+        let slots = ["cdc", "kept"].map(slot);
+        copied.look(&["cdc", "kept"], &slots, &slots, 0);
+        remember(context, &server, copied).await.expect("it is noted");
+        let sql = SqlFacts { slots: slots.to_vec(), ..SqlFacts::default() };
+        let judged = judge(context, &server, &wanted(&context.dynamic()), &sql).await;
+        assert!(judged.is_err(), "no PostgreSQL is here to drop the other one");
+        let known = known(context).expect("it is noted");
+        assert!(known.is_lost("cdc") && known.is_ready("kept"));
+    }
+
+    /// What it has said as a standby tells nothing of the slots that it has now.
+    #[actix::test]
+    async fn a_new_leader_is_judged_by_an_answer_since_its_promotion() {
+        let node = MadeUp::new("");
+        node.answer(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        let early = tokio::time::timeout(2 * ANSWER_PAUSE, as_leader(&node.context)).await;
+        assert!(early.is_err(), "{early:?}");
+        node.answer(SqlFacts::default());
+        assert!(as_leader(&node.context).await.is_ok());
+    }
+}

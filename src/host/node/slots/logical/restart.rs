@@ -1,0 +1,116 @@
+//! The restart by which copied logical slots take effect on a replica.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use crate::postgres::Server;
+use surus_pure::cluster::Millis;
+use surus_pure::problem::Problem;
+
+/// Restarts this replica for the slots that wait for it, one replica after the other, and only while
+/// no client runs a statement here. Any other restart puts them into place as well.
+pub(super) async fn restart_for_slots(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    waits: &[&str],
+) -> Result<(), Problem> {
+    let (now, view) = (clock::now(), context.view());
+    // A silent member holds up no restart, whatever it did last.
+    let others = context.reports(&view).others();
+    // Without a majority the leader names no other standby for commits that would wait for this one.
+    let (own, rests) = (context.id, view.cluster.is_paused() || view.lease.failsafe);
+    let is_due = {
+        let restarts = &mut context.seen.borrow_mut().upkeep.logical.restarts;
+        restarts.is_due(waits, own, &others, rests, now)
+    };
+    if !is_due {
+        return Ok(());
+    }
+    if !context.dynamic().restarts_for_slots {
+        context.warn_once(
+            "a logical slot waits for the next restart of this replica (slots_copy: wait)",
+        );
+        return Ok(());
+    }
+    if server.is_busy().await? {
+        context.warn_once(
+            "a logical slot waits for a restart of this replica, whose clients are busy",
+        );
+        return Ok(());
+    }
+    tracing::info!("restarts this replica: copies of logical slots take effect at a start");
+    order(context, waits, now);
+    Ok(())
+}
+
+/// Orders the restart; the next one for the same slots has to wait.
+fn order(context: &NodeContext, waits: &[&str], now: Millis) {
+    context.seen.borrow_mut().upkeep.logical.restarts.note(waits, now);
+    context.asked.requests.borrow_mut().restart = true;
+    context.wake.cycle.notify_one();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::slots::logical::tests::{slot, standby};
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::facts::{Facts, Phase};
+    use surus_pure::cluster::sql_facts::Slot;
+    use surus_pure::cluster::state::Pause;
+
+    /// One replica after the other, that with the smallest id first. Where its turn has come PostgreSQL is asked
+    /// for busy clients, and does not answer here.
+    #[actix::test]
+    async fn a_replica_restarts_for_its_slots_in_its_turn() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        let turn = async |raft_id: u64, phase: Phase, slots: Vec<Slot>| {
+            node.hear(Facts { raft_id, phase, sql: Some(standby(slots)), ..Facts::default() });
+            restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
+        };
+        assert!(turn(2, Phase::Following, vec![]).await);
+        assert!(!turn(0, Phase::Following, vec![]).await, "that one is first");
+        assert!(turn(0, Phase::Following, vec![slot("cdc")]).await, "that one has it");
+        assert!(!turn(2, Phase::Restarting, vec![]).await, "another one is away");
+        assert!(!turn(2, Phase::Promoting, vec![]).await);
+        node.see(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
+        let waits = restart_for_slots(&node.context, &server, &["cdc"]).await;
+        assert!(waits.is_err(), "that one died meanwhile");
+        node.see(|view| view.cluster.pause = Some(Pause::default()));
+        assert!(!turn(2, Phase::Following, vec![]).await, "a pause");
+        node.see(|view| view.cluster.pause = None);
+        order(&node.context, &["cdc"], clock::now());
+        assert!(node.context.asked.requests.borrow().restart);
+        assert!(!turn(2, Phase::Following, vec![]).await, "it was restarted for it just now");
+        assert_eq!(restart_for_slots(&node.context, &server, &[]).await, Ok(()), "none waits");
+    }
+
+    /// Slots that are there are moved on; to copy another one has time.
+    /// Spec: FS-6.
+    #[actix::test]
+    async fn no_replica_restarts_for_its_slots_without_a_majority() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        // PostgreSQL is asked for busy clients before a restart, and does not answer here.
+        let restarts = async |failsafe: bool| {
+            node.see(|view| view.lease.failsafe = failsafe);
+            restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
+        };
+        assert!(restarts(false).await && !restarts(true).await);
+    }
+
+    /// Readers of the only replica would be cut off at a time that the operator has not chosen.
+    /// Spec: SL-46.
+    #[actix::test]
+    async fn copies_wait_for_the_operators_restart_where_they_are_to() {
+        let node = MadeUp::new("");
+        let server = node.context.server().expect("it has one");
+        // PostgreSQL is asked for busy clients before a restart, and does not answer here.
+        let restarts = async |slots_copy: &str| {
+            node.configure(&serde_json::json!({ "slots_copy": slots_copy }));
+            restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
+        };
+        assert!(restarts("restart").await && !restarts("wait").await);
+    }
+}

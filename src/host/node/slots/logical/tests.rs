@@ -1,0 +1,205 @@
+//! Logical slots over a change of the leader, on a node without PostgreSQL.
+use serde_json::json;
+
+use super::*;
+use crate::node::testing::MadeUp;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::Slot;
+use surus_pure::cluster::state::Pause;
+use surus_pure::postgres::lsn::Lsn;
+
+pub(super) fn slot(name: &str) -> Slot {
+    Slot { name: name.into(), catalog_xmin: 5, ..Slot::default() }
+}
+
+/// A new version: nothing is copied by hand.
+pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
+    SqlFacts { in_recovery: true, server_version: 170_000, slots, ..SqlFacts::default() }
+}
+
+/// n2 leads and has two of three slots; one of them was copied here before this node leads.
+#[actix::test]
+async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
+    let node = MadeUp::new("");
+    let context = &node.context;
+    let server = context.server().expect("it has one");
+    let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
+    let slots = json!({"copied": logical, "lost": logical, "new": logical});
+    node.configure(&json!({"slots": slots}));
+    let wanted = wanted(&context.dynamic());
+    node.lease(2);
+    let ours = Slot { physical: true, active: true, ..slot("n1") };
+    let leaders = vec![slot("copied"), Slot { failover: true, ..slot("lost") }, ours];
+    let sql = Some(SqlFacts { slots: leaders, ..SqlFacts::default() });
+    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+    let own = standby(vec![slot("copied")]);
+    follow(context, &server, &wanted, &own).await.expect("it follows");
+    context.seen.borrow_mut().upkeep.logical = Upkeep::default();
+    let noted = known(context).expect("it is noted");
+    assert!(noted.is_ready("copied") && !noted.is_ready("lost"));
+    assert_eq!(count_ready(context), 1);
+
+    let now = judge(context, &server, &wanted, &own).await.expect("nothing is to be dropped");
+    assert!(now.is_ready("copied") && now.is_lost("lost") && !now.is_lost("copied"));
+    assert_eq!(known(context), Ok(now.clone()));
+    let missing = ["copied", "lost", "new"].map(|name| now.is_missing(name, &own.slots));
+    assert_eq!(missing, [false, false, true]);
+}
+
+/// The slot is from a time as leader, and PostgreSQL puts its own copy there only later: until then another
+/// replica is the better leader.
+#[actix::test]
+async fn a_copy_that_is_dropped_is_not_ready() {
+    let (node, server) = with_ready_copy().await;
+    let context = &node.context;
+    let wanted = wanted(&context.dynamic());
+    enable_failover(&node);
+    let own = SqlFacts { replay_lsn: Lsn(50), ..standby(vec![at(20)]) };
+    let refused = follow(context, &server, &wanted, &own).await;
+    assert!(refused.is_err(), "no PostgreSQL is here to drop it");
+    assert_eq!(count_ready(context), 0);
+}
+
+/// A replica of n2, whose copy of the slot stands where n2's slot stands.
+async fn with_ready_copy() -> (MadeUp, Server) {
+    let node = MadeUp::new("");
+    let context = &node.context;
+    let server = context.server().expect("it has one");
+    n2_leads(&node);
+    let own = standby(vec![at(50)]);
+    follow(context, &server, &wanted(&context.dynamic()), &own).await.expect("it is stored");
+    assert_eq!(count_ready(context), 1);
+    (node, server)
+}
+
+/// The slot `cdc`, confirmed up to this position.
+fn at(position: u64) -> Slot {
+    Slot { confirmed_flush_lsn: Lsn(position), ..slot("cdc") }
+}
+
+/// This member leads and is the replica's source; nothing listens at its address.
+fn n2_leads(node: &MadeUp) {
+    let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
+    node.configure(&json!({"slots": {"cdc": logical}}));
+    node.lease(2);
+    node.see(|view| {
+        let n2 = view.cluster.members.get_mut(&2).expect("a member");
+        n2.conn_url = "postgres://127.0.0.1:1/postgres".into();
+    });
+    let ours = Slot { physical: true, active: true, ..slot("n1") };
+    let sql = Some(SqlFacts { slots: vec![at(50), ours], ..SqlFacts::default() });
+    node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
+}
+
+/// Gives the leader's slot `cdc` the `failover` property.
+fn enable_failover(node: &MadeUp) {
+    let mut facts = Facts::clone(&node.context.view().facts[&2].facts);
+    facts.sql.as_mut().expect("n2 answers").slots[0].failover = true;
+    node.hear(facts);
+}
+
+fn before_17(slots: Vec<Slot>) -> SqlFacts {
+    SqlFacts { server_version: 150_000, ..standby(slots) }
+}
+
+/// Before version 17 PostgreSQL copies and moves no slot by itself. None is here to be asked.
+#[actix::test]
+async fn slots_are_copied_and_moved_where_postgresql_does_not() {
+    let node = MadeUp::new("");
+    let context = &node.context;
+    let server = context.server().expect("it has one");
+    n2_leads(&node);
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    let wanted = wanted(&context.dynamic());
+    let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
+    assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
+    assert!(!fails(before_17(vec![at(50)])).await, "it stands where the leader's stands");
+    assert!(fails(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) }).await);
+    assert_eq!(count_ready(context), 1, "it was not moved, and is not dropped for that");
+    enable_failover(&node);
+    assert!(!fails(standby(vec![])).await, "PostgreSQL copies it");
+    assert!(is_useless("ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"));
+    assert!(!is_useless("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
+}
+
+/// Whether something is to be done: no PostgreSQL is here to do it.
+async fn is_due(node: &MadeUp, sql: SqlFacts) -> bool {
+    node.answer(sql);
+    see_to_slots(&node.context).await.is_err()
+}
+
+#[actix::test]
+async fn a_leader_makes_slots_and_a_replica_that_may_lead_copies_them() {
+    let [replica, leader] = [(); 2].map(|()| MadeUp::new(""));
+    n2_leads(&replica);
+    assert!(is_due(&replica, before_17(vec![])).await);
+    assert!(!is_due(&replica, SqlFacts::default()).await, "it does not lead");
+    let never_leads = MadeUp::new("tags: {nofailover: true}\n");
+    n2_leads(&never_leads);
+    assert!(!is_due(&never_leads, before_17(vec![])).await, "no consumer will go on there");
+    n2_leads(&leader);
+    leader.lease(1);
+    assert!(is_due(&leader, SqlFacts::default()).await);
+    assert!(!is_due(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
+}
+
+/// It holds WAL, and no consumer can go on with it.
+#[actix::test]
+async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
+    let node = MadeUp::new("");
+    let is_busy = || node.context.seen.borrow().upkeep.logical.is_busy;
+    keep_logical_slots(&node.context);
+    assert!(!is_busy(), "there is nothing to do");
+    assert!(!is_due(&node, before_17(vec![])).await);
+    assert!(is_due(&node, before_17(vec![slot("left")])).await);
+    keep_logical_slots(&node.context);
+    assert!(is_busy());
+    while is_busy() {
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    let warned = node.context.seen.borrow().warned.clone();
+    assert!(warned.starts_with("could not see to the logical slots"), "{warned}");
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(!is_due(&node, before_17(vec![slot("left")])).await);
+    node.answer(SqlFacts::default());
+    n2_leads(&node);
+    keep_logical_slots(&node.context);
+    assert!(is_busy(), "one is wanted");
+}
+
+/// Its consumer would miss changes without a word.
+#[actix::test]
+async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
+    let node = MadeUp::new("");
+    let context = &node.context;
+    let server = context.server().expect("it has one");
+    n2_leads(&node);
+    enable_failover(&node);
+    follow(context, &server, &wanted(&context.dynamic()), &standby(vec![])).await.expect("so far");
+    let is_lost = || known(context).expect("it is noted").is_lost("cdc");
+    assert!(!is_lost(), "the leader has it");
+    node.answer(SqlFacts::default());
+    lead_on(context, &server).await;
+    assert!(is_lost());
+}
+
+/// They were read for this start, and are out of date at the next one.
+#[actix::test]
+async fn copies_that_wait_for_a_start_are_used_up_by_it() {
+    let node = MadeUp::new("");
+    let server = node.context.server().expect("it has one");
+    let staged = server.state_dir.join("slot.cdc");
+    std::fs::write(&staged, "").expect("written");
+    install(&node.context, &server, &ConfFiles::default()).await;
+    assert!(!staged.exists());
+}
+
+/// Until it is stored a replica whose copy is ready goes first.
+#[actix::test]
+async fn what_cannot_be_stored_about_a_slot_counts_all_the_same() {
+    let (node, server) = with_ready_copy().await;
+    let note = server.state_dir.join(NOTE);
+    std::fs::remove_file(&note).and_then(|()| std::fs::create_dir(&note)).expect("in the way");
+    follow_on(&node.context, &server).await;
+    assert_eq!(count_ready(&node.context), 0);
+}

@@ -1,0 +1,170 @@
+//! Sees to the physical replication slots of a node.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::health::monitor;
+use crate::node::slots::logical;
+use crate::os::clock;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::node::slots::{Node, Slots};
+
+/// Creates, moves and drops the slots of this node, with the housekeeping.
+pub async fn keep_slots(context: &Rc<NodeContext>) {
+    if context.settings().use_slots == Some(false) {
+        return;
+    }
+    let Some(sql) = context.seen.borrow().server.sql.clone() else { return };
+    let Ok(server) = context.server() else { return };
+    let (view, dynamic) = (context.view(), context.dynamic());
+    let node = Node {
+        own: context.id,
+        cluster: &view.cluster,
+        heard: &view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
+        silent: &context.reports(&view).absent(&view.cluster),
+        dynamic: &dynamic,
+        sql: &sql,
+        holds_lease: view.lease.held,
+        never_leads: context.never_leads(),
+    };
+    let Some(slots) = node.slots() else { return };
+    for slot in
+        slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
+    {
+        let hint = "its member may need a reinitialize";
+        tracing::warn!(slot, "slots were given up by PostgreSQL and are made anew; {hint}");
+    }
+    let drop = to_drop(context, &slots, &sql);
+    match server.change_slots(&slots.steps, &drop).await {
+        Ok(changes) => {
+            for problem in &changes.problems {
+                tracing::warn!(problem, "could not see to a slot");
+            }
+            if changes.created.len() + changes.dropped.len() > 0 {
+                let (created, dropped) = (changes.created, changes.dropped);
+                tracing::info!(?created, ?dropped, "saw to the slots");
+                monitor::poll(context, 0).await;
+            }
+        }
+        Err(problem) => tracing::warn!(%problem, "could not see to the slots"),
+    }
+}
+
+/// Slots that are to be dropped: idle ones, and those that have been unclaimed for `member_slots_ttl`.
+/// It warns of these at first, at half of their time, and with the WAL that they have held.
+fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> {
+    let dynamic = context.dynamic();
+    // Where that is not known no logical slot is dropped.
+    let made = logical::known(context).unwrap_or_default();
+    let mut seen = context.seen.borrow_mut();
+    let now = clock::now();
+    let (told, due) = slots.orphans(
+        &mut seen.upkeep.orphans,
+        sql,
+        &dynamic,
+        &|name| made.knows(name),
+        context.view().cluster.is_paused(),
+        now,
+    );
+    for name in told {
+        let after_ms = seen.upkeep.orphans.left_ms(&name, &dynamic, now);
+        tracing::warn!(
+            name,
+            after_ms,
+            "nobody uses this replication slot, and it holds WAL: it is dropped after that time by \
+             member_slots_ttl, unless the dynamic configuration names it (`slots`, `ignore_slots`)"
+        );
+    }
+    for slot in sql.slots.iter().filter(|slot| due.contains(&slot.name)) {
+        let (name, held_bytes) = (&slot.name, slot.held(sql.position()));
+        tracing::warn!(name, held_bytes, "no client has used this replication slot: it is dropped");
+    }
+    [slots.idle.clone(), due].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::testing::telling;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::slots::Orphans;
+    use surus_pure::cluster::sql_facts::Slot;
+    use surus_pure::cluster::state::Pause;
+    use surus_pure::postgres::lsn::Lsn;
+
+    /// The operator sees to them alone.
+    #[actix::test]
+    async fn without_use_slots_no_slot_is_looked_at() {
+        let looks = async |use_slots: bool| {
+            let node = MadeUp::new("");
+            node.lease(1);
+            node.configure(&json!({"postgresql": {"use_slots": use_slots}}));
+            let old = Slot { name: "old".into(), physical: true, ..Slot::default() };
+            node.answer(SqlFacts { slots: vec![old], ..SqlFacts::default() });
+            keep_slots(&node.context).await;
+            node.context.seen.borrow().upkeep.orphans != Orphans::default()
+        };
+        assert!(looks(true).await && !looks(false).await);
+    }
+
+    /// The slot of a member that is gone holds WAL until the disk is full. A consumer of the operator's that is away
+    /// could not go on without its own, and in a pause none is dropped (PA-43).
+    #[actix::test]
+    async fn the_time_runs_for_slots_of_silent_members_alone() {
+        let runs = async |name: &str, physical: bool, pause: Option<Pause>| {
+            let node = MadeUp::new("");
+            node.lease(1);
+            node.see(|view| view.cluster.pause = pause);
+            let restart_lsn = Lsn(7);
+            let slot = Slot { name: name.into(), physical, restart_lsn, ..Slot::default() };
+            node.answer(SqlFacts { slots: vec![slot], ..SqlFacts::default() });
+            keep_slots(&node.context).await;
+            node.context.seen.borrow().upkeep.orphans != Orphans::default()
+        };
+        assert!(runs("n2", true, None).await, "no member hears n2");
+        assert!(!runs("n2", true, Some(Pause::default())).await);
+        assert!(!runs("theirs", false, None).await, "`slots` never had it made");
+    }
+
+    /// It holds WAL that no client needs.
+    #[actix::test]
+    async fn an_unclaimed_slot_is_dropped_when_its_time_is_over() {
+        let node = MadeUp::new("");
+        let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };
+        let sql = SqlFacts { slots: vec![slot("n2"), slot("old")], ..SqlFacts::default() };
+        let kept = vec![String::from("n2")];
+        let mut slots = Slots { kept: kept.clone(), ..Slots::default() };
+        assert!(to_drop(&node.context, &slots, &sql).is_empty(), "its time begins");
+        node.context.dynamic.send_modify(|all| Arc::make_mut(all).member_slots_ttl_ms = 0);
+        assert_eq!(to_drop(&node.context, &slots, &sql), ["old"]);
+        slots.unclaimed = kept;
+        assert_eq!(to_drop(&node.context, &slots, &sql), ["n2", "old"], "n2 is silent");
+        slots.idle = vec![String::from("n3")];
+        assert_eq!(to_drop(&node.context, &slots, &sql)[0], "n3", "n3 streams from another one");
+    }
+
+    /// The other members go by the facts: until the next poll they would count on slots that are gone.
+    #[actix::test]
+    async fn facts_are_renewed_once_slots_have_changed() {
+        let node = MadeUp::new("");
+        node.lease(1);
+        node.hear(Facts { raft_id: 2, ..Facts::default() });
+        node.context.dynamic.send_modify(|all| Arc::make_mut(all).member_slots_ttl_ms = 0);
+        // It answers each statement with a row, as one that has changed something.
+        node.runs_at(telling(false, 1).await);
+        let are_renewed = async |present: &[&str]| {
+            let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };
+            let slots = present.iter().map(|name| Slot { restart_lsn: Lsn(7), ..slot(name) });
+            node.answer(SqlFacts { slots: slots.collect(), ..SqlFacts::default() });
+            keep_slots(&node.context).await;
+            node.context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.timeline == 1)
+        };
+        assert!(are_renewed(&["old"]).await, "one was made, and one dropped");
+        assert!(are_renewed(&["n2", "old"]).await, "one was dropped");
+        assert!(!are_renewed(&["n2"]).await, "nothing was due");
+    }
+}

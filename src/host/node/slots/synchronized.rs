@@ -1,0 +1,85 @@
+//! Keeps a dying leader from having sent consumers of logical decoding what the next one lacks: sets
+//! `synchronized_standby_slots`, which exists from PostgreSQL 17 on.
+use crate::node::NodeContext;
+use crate::node::config_files::{self, AWAITED_SLOTS};
+use surus_pure::cluster::slots::awaited::awaited_slots;
+use surus_pure::problem::Problem;
+
+/// Has the leader's consumers wait for the standbys that may follow it now, with the housekeeping.
+pub async fn keep_awaited_slots(context: &NodeContext) {
+    if context.seen.borrow().server.sql.is_none() {
+        return;
+    }
+    let slots = wanted(context);
+    let before = context.seen.borrow().settings.awaited_slots.clone();
+    if slots == before {
+        return;
+    }
+    context.seen.borrow_mut().settings.awaited_slots = slots.clone();
+    let Some(slots) = slots else { return };
+    match put(context).await {
+        Ok(()) => {
+            tracing::info!(slots, "set {AWAITED_SLOTS}, which any other value of it overrides")
+        }
+        // Tried again with the next housekeeping.
+        Err(problem) => {
+            context.seen.borrow_mut().settings.awaited_slots = before;
+            context.warn_once(&format!("{AWAITED_SLOTS} was not set: {problem}"));
+        }
+    }
+}
+
+fn wanted(context: &NodeContext) -> Option<String> {
+    let view = context.view();
+    if !view.lease.held || context.is_creating() {
+        return None;
+    }
+    let seen = context.seen.borrow();
+    let reports = context.reports(&view);
+    awaited_slots(context.id, &view.cluster, seen.server.sql.as_ref()?, |id| reports.get(*id))
+}
+
+async fn put(context: &NodeContext) -> Result<(), Problem> {
+    let server = context.server()?;
+    let files = config_files::files(context, &server, None).await?;
+    server.reload_with(&files).await.map(|_| ())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+    use surus_pure::flow::node::State;
+
+    /// Without it a consumer would wait for ever for a standby that is away.
+    #[actix::test]
+    async fn a_standby_is_awaited_while_it_is_heard_and_streams() {
+        let node = MadeUp::new("");
+        let sender = Walsender {
+            application_name: "n2".into(),
+            state: "streaming".into(),
+            ..Walsender::default()
+        };
+        let n2 = Slot { name: "n2".into(), physical: true, active: true, ..Slot::default() };
+        let cdc = Slot { name: "cdc".into(), failover: true, ..Slot::default() };
+        let (replication, slots) = (vec![sender], vec![n2, cdc]);
+        node.answer(SqlFacts { replication, slots, ..SqlFacts::default() });
+        node.hear(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
+        assert_eq!(wanted(&node.context), None, "another one leads");
+        node.lease(1);
+        assert_eq!(wanted(&node.context).as_deref(), Some("n2"));
+        keep_awaited_slots(&node.context).await;
+        let kept = || {
+            let seen = node.context.seen.borrow();
+            (seen.warned.contains("was not set"), seen.settings.awaited_slots.clone())
+        };
+        assert_eq!(kept(), (true, None), "no PostgreSQL is here to read it: tried again");
+        node.context.seen.borrow_mut().node_state = Some(State::Initialising);
+        assert_eq!(wanted(&node.context), None, "the cluster is being created");
+        node.context.seen.borrow_mut().node_state = None;
+        node.see(|view| view.facts.values_mut().for_each(|heard| heard.heard_at = 0));
+        assert_eq!(wanted(&node.context).as_deref(), Some(""), "it is silent");
+    }
+}

@@ -1,0 +1,82 @@
+//! A standby whose replay stands still because the primary was given larger settings than its own.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::problem::Problem;
+
+/// Lets such a standby end, as PostgreSQL before 14 did by itself: it is started again with the
+/// settings of its control file. Replay that an operator has paused stays so.
+pub async fn keep_replaying(context: &Rc<NodeContext>) {
+    let stands = {
+        let seen = context.seen.borrow();
+        let sql = seen.server.sql.as_ref();
+        matches!(seen.phase(), Phase::Following | Phase::LeadingStandby)
+            && sql.is_some_and(|sql| sql.in_recovery && sql.replay_paused)
+    };
+    if stands
+        && !context.dynamic().pause
+        && let Err(problem) = resume_below_settings(context).await
+    {
+        context.warn_once(&format!("cannot see why replay is paused: {problem}"));
+    }
+}
+
+async fn resume_below_settings(context: &NodeContext) -> Result<(), Problem> {
+    let server = context.server()?;
+    let session = server.session("Surus settings").await?;
+    for (name, needed) in server.control().await?.settings {
+        let running =
+            session.value(&format!("SELECT pg_catalog.current_setting('{name}')")).await?;
+        let running = running.unwrap_or_default();
+        if is_lower(&running, &needed) {
+            tracing::warn!(
+                "replay stands still: {name} is {running} here and {needed} on the primary; PostgreSQL is \
+                 restarted with {needed}"
+            );
+            return session.run("SELECT pg_catalog.pg_wal_replay_resume()").await;
+        }
+    }
+    Ok(())
+}
+
+fn is_lower(running: &str, needed: &str) -> bool {
+    let numbers = running.parse::<u64>().ok().zip(needed.parse::<u64>().ok());
+    numbers.is_some_and(|(running, needed)| running < needed)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::flow::node::State;
+
+    #[test]
+    fn only_a_smaller_number_is_lower() {
+        assert!(is_lower("90", "100") && !is_lower("100", "100") && !is_lower("101", "100"));
+        assert!(!is_lower("off", "on"));
+    }
+
+    /// PostgreSQL is asked for the reason, and does not answer here.
+    #[actix::test]
+    async fn only_a_standby_whose_replay_stands_is_asked_why() {
+        let node = MadeUp::new("");
+        let asks = async |state: State, in_recovery: bool, replay_paused: bool| {
+            node.answer(SqlFacts { in_recovery, replay_paused, ..SqlFacts::default() });
+            node.context.seen.borrow_mut().node_state = Some(state);
+            node.context.seen.borrow_mut().warned.clear();
+            keep_replaying(&node.context).await;
+            !node.context.seen.borrow().warned.is_empty()
+        };
+        assert!(asks(State::Following, true, true).await);
+        assert!(asks(State::StandbyLeading, true, true).await);
+        assert!(!asks(State::Following, true, false).await);
+        assert!(!asks(State::Following, false, true).await);
+        assert!(!asks(State::Leading, true, true).await);
+        node.configure(&json!({"pause": true}));
+        assert!(!asks(State::Following, true, true).await, "a pause");
+    }
+}

@@ -1,0 +1,124 @@
+//! Connections to another server: connection strings, password files, a superuser's connection.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::account::Account;
+use crate::postgres::Connection;
+use crate::postgres::client::error::Refusal;
+use crate::postgres::client::libpq_defaults::with_home_files;
+use crate::postgres::client::session::Session;
+use crate::postgres::provision::basebackup::Remote;
+use surus_pure::config::{HostPort, PgUser, Postgresql};
+use surus_pure::operation::Source;
+use surus_pure::postgres::conninfo::{pgpass, user_conninfo};
+use surus_pure::problem::Problem;
+
+/// Limit for a login at the source of a pg_rewind, which itself has none: the source may ask an LDAP server first.
+const LOGIN_MAX: Duration = Duration::from_secs(10);
+
+/// Passfile lines for streaming from, and rewinding against, one source.
+pub fn passfile(config: &Postgresql, source: &Source) -> String {
+    let address = HostPort { host: source.host.clone(), port: source.port };
+    let password = superuser_at(config, source).password;
+    let superuser = PgUser { password, ..config.superuser.clone() };
+    let rewind = config.rewind.as_ref().unwrap_or(&superuser);
+    [&config.replication, rewind, &superuser].map(|user| pgpass(user, &address)).concat()
+}
+
+/// Connection to the source as the replication user, with the password lines of all users.
+///
+/// # Errors
+/// On a witness, or where the binaries' version cannot be read.
+pub async fn replication_remote(
+    context: &Rc<NodeContext>,
+    source: &Source,
+) -> Result<Remote, Problem> {
+    let own = context.postgresql()?;
+    let version = context.server()?.version().await?;
+    let address = HostPort { host: source.host.clone(), port: source.port };
+    Ok(Remote {
+        conninfo: user_conninfo(&own.replication, &address, Some(&own.database), version),
+        passfile: passfile(&own, source),
+        tablespaces: Vec::new(),
+    })
+}
+
+/// Connection to another member as superuser, with what PostgreSQL's account keeps for it at home where the
+/// configuration has nothing.
+pub fn superuser_at(own: &Postgresql, source: &Source) -> Connection {
+    login_at(own, &own.superuser, source)
+}
+
+fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
+    let account = Account::for_data_dir(&own.data_dir).ok().flatten();
+    let connection = Connection {
+        host: source.host.clone(),
+        port: source.port,
+        user: user.username.clone(),
+        password: user.password.clone(),
+        database: own.database.clone(),
+        options: user.options.clone(),
+        ..Connection::default()
+    };
+    with_home_files(account.as_ref(), connection)
+}
+
+/// The reason for which pg_rewind would get no connection to the source for now: it is gone, or full. A login that it
+/// refuses for good is none.
+pub async fn transient_refusal(own: &Postgresql, source: &Source) -> Option<Problem> {
+    let opened = rewind_session(own, source).await;
+    opened.err().filter(Refusal::is_transient).map(Problem::from)
+}
+
+/// Connects to the source as the user that pg_rewind uses.
+pub(crate) async fn rewind_session(own: &Postgresql, source: &Source) -> Result<Session, Refusal> {
+    let user = own.rewind.as_ref().unwrap_or(&own.superuser);
+    let login = login_at(own, user, source);
+    Session::open_within(&login, "Surus rewind", LOGIN_MAX).await
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+    use crate::node::testing::MadeUp;
+    use crate::postgres::client::session::CONNECT_TIMEOUT;
+    use crate::postgres::testing::listening;
+    use surus_pure::config::Secret;
+
+    #[actix::test]
+    async fn each_user_gets_its_line_for_the_source() {
+        let user = |name: &str| PgUser {
+            username: name.into(),
+            password: Some(Secret(format!("{name}'s"))),
+            ..PgUser::default()
+        };
+        let mut own = MadeUp::new("").context.postgresql().expect("the section");
+        (own.superuser, own.replication) = (user("boss"), user("rep"));
+        let source = Source { host: "h".into(), port: 5433, ..Source::default() };
+        let line = |name: &str| format!("h:5433:*:{name}:{name}'s\n");
+        assert_eq!(passfile(&own, &source), ["rep", "boss", "boss"].map(line).concat());
+        own.rewind = Some(user("rewinder"));
+        assert_eq!(passfile(&own, &source), ["rep", "rewinder", "boss"].map(line).concat());
+    }
+
+    /// The rewind was put off each time, and this node never followed again.
+    #[actix::test]
+    async fn a_source_whose_logins_are_slow_refuses_none() {
+        let (listener, to) = listening().await;
+        let lets_in = async {
+            let (mut client, _) = listener.accept().await.expect("a client");
+            let length = client.read(&mut [0; 4096]).await.expect("it asks");
+            tokio::time::sleep(CONNECT_TIMEOUT + CONNECT_TIMEOUT / 4).await;
+            client.write_all(b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I").await.ok();
+            length
+        };
+        let mut own = MadeUp::new("").context.postgresql().expect("the section");
+        (own.superuser.username, own.superuser.options) = (to.user, to.options);
+        let source = Source { host: to.host, port: to.port, ..Source::default() };
+        let (reason, length) = tokio::join!(transient_refusal(&own, &source), lets_in);
+        assert!(length > 0 && reason.is_none(), "{reason:?}");
+    }
+}

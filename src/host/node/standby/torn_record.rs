@@ -1,0 +1,63 @@
+//! Repairs a standby that waits for the rest of a torn WAL record, by the rule in
+//! [`crate::pure::node::torn_record`].
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use surus_pure::node::torn_record::{ForkWatch, suspect_position};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
+
+/// Interval between two checks.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Checks the standby periodically until the daemon ends. This is a separate task because it may
+/// wait for the disk.
+pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
+    let (mut watch, mut previous) = (ForkWatch::default(), None);
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let position = suspect(&context);
+        // pg_wal is read only while replay does not advance.
+        let stalled_at = position.filter(|_| position == previous);
+        previous = position;
+        if let Err(problem) = repair_if_due(&context, &mut watch, stalled_at).await {
+            context.warn_once(&format!("could not check or repair stalled WAL replay: {problem}"));
+        }
+    }
+}
+
+fn suspect(context: &NodeContext) -> Option<Lsn> {
+    let is_paused = context.view().cluster.is_paused();
+    let seen = context.seen.borrow();
+    suspect_position(seen.server.sql.as_ref()?, seen.phase(), is_paused)
+}
+
+async fn repair_if_due(
+    context: &NodeContext,
+    watch: &mut ForkWatch,
+    stalled_at: Option<Lsn>,
+) -> Result<(), Problem> {
+    let fork = match stalled_at {
+        Some(position) => context.server()?.fork_at(position).await?,
+        None => None,
+    };
+    let copy = context.seen.borrow().local_copy.id;
+    let Some(fork) = watch.observe(clock::now(), fork, copy) else { return Ok(()) };
+    context.server()?.begin_timeline(fork).await?;
+    // The standby may have advanced, or may have been chosen for promotion, during the copy.
+    if suspect(context) == stalled_at {
+        tracing::warn!(
+            "WAL replay is waiting for an incomplete record at {} on timeline {}; restarting \
+             PostgreSQL to follow timeline {}",
+            fork.switch.at,
+            fork.switch.timeline,
+            fork.next
+        );
+        watch.note_repair(fork, copy);
+        context.asked.requests.borrow_mut().restart = true;
+        context.wake.cycle.notify_one();
+    }
+    Ok(())
+}

@@ -1,0 +1,83 @@
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::node::testing::MadeUp;
+use surus_pure::operation::ReinitOptions;
+
+/// The first client was told that the daemon is stopping.
+/// Spec: CL-16.
+#[test]
+fn a_second_order_leaves_the_first_as_it_is() {
+    let asked = Asked::default();
+    let (first, mut outcome) = oneshot::channel();
+    assert!(asked.order_restart(first).is_ok());
+    let second = asked.order_restart(oneshot::channel().0);
+    assert!(second.is_err_and(|(_, why)| why.says("restart already in progress")));
+    assert_eq!(outcome.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it still waits");
+    drop(outcome);
+    assert!(asked.order_restart(oneshot::channel().0).is_ok(), "the first client is gone");
+
+    let from_leader = ReinitOptions { from_leader: true, ..ReinitOptions::default() };
+    assert!(asked.order_copy(false, from_leader.clone()).is_ok());
+    let second = asked.order_copy(false, ReinitOptions::default());
+    assert!(second.is_err_and(|why| why.says("reinitialize already in progress")));
+    assert_eq!(asked.requests.borrow().build, from_leader);
+    assert!(asked.order_copy(true, ReinitOptions::default()).is_ok());
+}
+
+/// On a full disk two of them took turns, and each cycle logged both.
+#[actix::test]
+async fn a_warning_is_logged_once_though_others_come_between() {
+    let node = MadeUp::new("");
+    ["no room here", "no room there"].iter().for_each(|told| node.context.warn_once(told));
+    let warnings = &mut node.context.seen.borrow_mut().warnings;
+    assert!(!warnings.is_new("no room here", Instant::now()));
+    assert!(warnings.is_new("no guard", Instant::now()));
+}
+
+/// A cancelled operation ends when its successor may have begun.
+#[actix::test]
+async fn a_state_is_shown_until_the_operation_that_set_it_ends() {
+    let node = MadeUp::new("");
+    let first = node.context.doing(PgState::Starting);
+    let second = node.context.doing(PgState::Stopping);
+    drop(first);
+    assert_eq!(node.context.pg_state(), PgState::Stopping);
+    drop(second);
+    assert_eq!(node.context.pg_state(), PgState::Stopped);
+}
+
+/// Else all that waits for a change of the cluster would take a core for itself.
+#[actix::test]
+async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
+    let node = MadeUp::new("");
+    node.lease(2);
+    let pause = || {
+        let changed = node.context.until_view_changes(Duration::from_secs(60));
+        tokio::time::timeout(Duration::from_millis(50), changed)
+    };
+    assert!(pause().await.is_err(), "this one is known");
+    let (ended, ()) = tokio::join!(pause(), async { node.lease(1) });
+    assert!(ended.is_ok());
+}
+
+#[actix::test]
+async fn a_server_is_reached_at_the_address_of_its_last_start() {
+    let node = MadeUp::new("");
+    let port = || node.context.server().expect("it has one").connection.port;
+    assert_ne!(port(), 5432);
+    let server = node.context.listening_as_configured().expect("it has one");
+    assert_eq!((server.connection.host.as_str(), server.connection.port), ("127.0.0.1", 5432));
+    assert_eq!(port(), 5432);
+}
+
+/// Its standbys went to the new port at once, where nothing listened before the restart.
+#[actix::test]
+async fn others_reach_a_running_server_where_it_listens() {
+    let node = MadeUp::new("");
+    let url = || node.context.member().conn_url;
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    assert_eq!(url(), "postgres://10.0.0.1:5432/postgres", "so the log has it");
+    node.context.listening_as_configured().expect("it has one");
+    assert_eq!(url(), "postgres://127.0.0.1:5432/postgres");
+}

@@ -1,0 +1,245 @@
+//! The node's reports on itself: facts for the other members, views and sentences for REST.
+use std::sync::Arc;
+
+use crate::config::local_member;
+use crate::guard::deadline::lock;
+use crate::guard::watchdog_device;
+use crate::node::provision::progress;
+use crate::node::slots::logical;
+use crate::node::state::context::{NodeContext, Shown};
+use crate::node::state::local::LocalState;
+use crate::os::clock;
+use surus_pure::chart::Name;
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
+use surus_pure::cluster::last_leader::LastLeader;
+use surus_pure::cluster::promotion::has_declined;
+use surus_pure::cluster::state::Purpose;
+use surus_pure::cluster::{Millis, NEVER};
+use surus_pure::config::Dynamic;
+use surus_pure::flow::node::{Node, State};
+use surus_pure::machine::Flow;
+use surus_pure::node::status::{self, why_blocked};
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::view::{LocalView, WatchdogView};
+
+/// The wall clock at which `pre_promote` failed, for as long as that keeps this node from leading.
+fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
+    let (at, wall) = seen.pre_promote_failed.as_ref()?;
+    has_declined(*at, ttl_ms, clock::now()).then(|| wall.clone())
+}
+
+impl NodeContext {
+    /// True on a node tagged `nofailover`, or with no priority: no other member will ever follow it
+    /// as the leader.
+    pub fn never_leads(&self) -> bool {
+        self.facts(0).nofailover()
+    }
+
+    /// Facts about this node, for the other members. They carry the `round` of the consensus that
+    /// asked for them; 0: none did.
+    pub fn facts(&self, round: u64) -> Facts {
+        let config = self.config();
+        let state = self.pg_state();
+        let first = config.bootstrap.as_ref().map(|b| Dynamic::from_value(Some(&b.dcs)));
+        let build = progress::progress(self);
+        let logical_slots_ready = logical::count_ready(self);
+        let mut seen = self.seen.borrow_mut();
+        seen.serial += 1;
+        Facts {
+            raft_id: self.id,
+            name: config.name.clone(),
+            serial: seen.serial,
+            round,
+            has_postgres: config.postgresql.is_some(),
+            state,
+            role: seen.shown.role,
+            postmaster_alive: seen.server.postmaster_alive,
+            data: seen.server.data.clone(),
+            copy: seen.local_copy.id,
+            sql: seen.server.sql.clone(),
+            sql_failure: seen.server.sql_failure.clone(),
+            proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
+            tags: config.tags.clone(),
+            pending_restart: seen.settings.pending_restart.clone(),
+            watchdog_failed: watchdog_device::trouble(&config.watchdog, self.dynamic().ttl_ms)
+                .is_some(),
+            bootstrap_ttl_ms: first.as_ref().map(|dynamic| dynamic.ttl_ms),
+            begins_as_standby: first.is_some_and(|dynamic| dynamic.standby_cluster.is_some()),
+            sentence: self.sentence(&seen),
+            recovery: seen.creation.recovery.clone().map(Box::new),
+            restored: seen.creation.is_finished,
+            node_state: seen.node_state.map_or("", State::name).to_owned(),
+            phase: seen.phase(),
+            build: build.map(Box::new),
+            remote: seen.remote.clone().map(Box::new),
+            scheduled_restart: self.asked.scheduled_restart.borrow().get().cloned(),
+            leaving: self.asked.requests.borrow().stop,
+            paused: self.acts_as_paused(),
+            pre_promote_failed: declined(&seen, self.dynamic().ttl_ms),
+            disk_hangs: seen.server.takes_no_writes(),
+            postmaster_hangs: seen.server.postmaster_hangs,
+            logical_slots_ready,
+            detached_at: self.flows.borrow().detached_at(),
+            failed_timeline: self.flows.borrow().failed_timeline(),
+            last_leader: LastLeader::default(),
+            certificate: self.rest.own_fingerprint(),
+            log_write_us_max: self.view().raft.fsync_max_us,
+            phase_ms: self.since_last_transition(),
+            remarks: seen.remarks.told(clock::now(), self.view().cluster.is_paused()),
+            lacks_quorum: false,
+            version: env!("CARGO_PKG_VERSION").to_string(),
+        }
+    }
+
+    /// Time in ms for which the flow `node` has been in its state.
+    fn since_last_transition(&self) -> Millis {
+        let machines = self.machines.borrow();
+        machines.get(Node::ID).map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
+    }
+
+    /// The pause is applied here and, where this node leads, its guard has no deadline.
+    fn acts_as_paused(&self) -> bool {
+        let view = self.view();
+        let leads = view.cluster.lease.as_ref().is_some_and(|lease| lease.holder == self.id);
+        view.cluster.pause_is_in_force() && (!leads || view.lease.deadline == Some(NEVER))
+    }
+
+    /// State of PostgreSQL in Patroni's terms.
+    pub fn pg_state(&self) -> PgState {
+        let seen = self.seen.borrow();
+        match (&seen.shown.doing, seen.server.postmaster_alive, &seen.server.sql) {
+            (Some((_, doing)), _, _) => *doing,
+            (None, true, Some(_)) => PgState::Running,
+            // It accepts connections, though not ours.
+            (None, true, None) if seen.server.sql_failure.is_some() => PgState::Running,
+            (None, true, None) => PgState::Starting,
+            (None, false, _) if seen.phase() == Phase::Building => PgState::CreatingReplica,
+            (None, false, _) => match seen.shown.rest {
+                // In a pause somebody stopped it. Patroni says so, too.
+                PgState::Crashed if self.view().cluster.is_paused() => PgState::Stopped,
+                rest => rest,
+            },
+        }
+    }
+
+    /// True while this node creates the cluster.
+    pub fn is_creating(&self) -> bool {
+        self.seen.borrow().phase() == Phase::Initialising
+    }
+
+    /// Role of PostgreSQL here while it is in recovery.
+    pub fn standby_role(&self) -> Role {
+        let view = self.view.borrow();
+        let leads = view.cluster.lease.as_ref().is_some_and(|l| l.purpose == Purpose::Lead);
+        let follows = self.dynamic.borrow().standby_cluster.is_some();
+        if leads && view.lease.held && follows { Role::StandbyLeader } else { Role::Replica }
+    }
+
+    /// Reason to refuse a request over REST to replace the data: it belongs to another cluster.
+    /// `None`: it does not.
+    pub fn holds_foreign_data(&self) -> Option<String> {
+        let (data, view) = (self.seen_data(), self.view());
+        let cluster = view.cluster.system_identifier();
+        let foreign = matches!(&data, DataDirectory::Present { system_identifier, .. }
+            if cluster.is_some_and(|ours| ours != system_identifier));
+        foreign.then(|| why_blocked(&data, cluster))
+    }
+
+    pub fn seen_data(&self) -> DataDirectory {
+        self.seen.borrow().server.data.clone()
+    }
+
+    /// Publishes the view of a flow that runs.
+    pub fn show(&self, (by, view): Shown) {
+        if view.flow == "node" {
+            self.seen.borrow_mut().node_state = State::from_text(&view.state);
+        }
+        self.machines.borrow_mut().insert(view.flow.clone(), (by, view));
+        self.publish();
+    }
+
+    /// Removes the view of a flow that was cancelled; that of a successor stays.
+    pub fn hide(&self, by: u64, flow: &str) {
+        let mut machines = self.machines.borrow_mut();
+        if machines.get(flow).is_some_and(|(shown_by, _)| *shown_by == by) {
+            machines.remove(flow);
+            self.flows.borrow_mut().forget(flow);
+            drop(machines);
+            self.publish();
+        }
+    }
+
+    /// Publishes the state of flows and guard to REST.
+    pub fn publish(&self) {
+        let machines = self.machines.borrow();
+        let guard = self.guarding.process.borrow().as_ref().map(|g| g.view()).unwrap_or_default();
+        let seen = self.seen.borrow();
+        let local = LocalView {
+            machines: machines.values().map(|(_, view)| view.clone()).collect(),
+            sentence: self.sentence(&seen),
+            guard,
+            watchdog: self.watchdog(),
+            busy: seen.phase().task().map(str::to_string),
+            rest_certificate_ends_at: self.rest.certificate_ends_at(),
+        };
+        self.local.send_replace(Arc::new(local));
+    }
+
+    fn watchdog(&self) -> WatchdogView {
+        let config = self.config();
+        let shared = lock(&self.guarding.deadline);
+        let problem = shared.watchdog_problem.clone();
+        let problem =
+            problem.or_else(|| watchdog_device::trouble(&config.watchdog, self.dynamic().ttl_ms));
+        watchdog_device::view(&config.watchdog, shared.watchdog.as_ref(), problem)
+    }
+
+    /// Calls `judge` with the present state, as REST sees it.
+    pub fn with_snapshot<T>(&self, judge: impl FnOnce(&Snapshot) -> T) -> T {
+        let (view, dynamic, config) = (self.view(), self.dynamic(), self.config());
+        let local = self.local.borrow().clone();
+        judge(&Snapshot {
+            view: &view,
+            local: &local,
+            dynamic: &dynamic,
+            config: &config,
+            now: clock::now(),
+        })
+    }
+
+    /// Logs the sentence of this cycle when it is another one than before.
+    pub fn log_sentence(&self) {
+        let sentence = self.sentence(&self.seen.borrow());
+        let mut seen = self.seen.borrow_mut();
+        if seen.shown.sentence != sentence {
+            tracing::info!("{sentence}");
+            seen.shown.sentence = sentence;
+        }
+    }
+
+    fn sentence(&self, seen: &LocalState) -> String {
+        let view = self.view.borrow();
+        let remote = seen.remote.as_ref().and_then(|facts| facts.problems.first());
+        let shown = status::Seen {
+            state: seen.node_state,
+            own_name: &view.own_name,
+            never_leads: self.config().tags.nofailover(),
+            failsafe: view.lease.failsafe,
+            joining: view.joining.as_deref(),
+            cluster: &view.cluster,
+            has_quorum: view.raft.quorum_at + self.dynamic.borrow().ttl_ms > clock::now(),
+            had_quorum: view.raft.quorum_at > 0,
+            data: &seen.server.data,
+            postmaster_alive: seen.server.postmaster_alive,
+            recovery: seen.creation.recovery.as_ref(),
+            remote_problem: remote.map(String::as_str),
+            start_is_overdue: self.flows.borrow().start_is_overdue(),
+            failure: &seen.shown.failure,
+        };
+        shown.sentence()
+    }
+}
+
+#[cfg(test)]
+mod tests;

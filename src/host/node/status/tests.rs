@@ -1,0 +1,185 @@
+use super::*;
+use crate::node::testing::MadeUp;
+use surus_pure::cluster::state::Pause;
+use surus_pure::flow::node::Node;
+use surus_pure::machine::Machine;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::view::MachineView;
+
+#[test]
+fn a_pre_promote_that_failed_counts_for_a_ttl() {
+    let mut seen = LocalState::default();
+    assert_eq!(declined(&seen, 60_000), None);
+    seen.pre_promote_failed = Some((clock::now(), String::from("just now")));
+    assert_eq!(declined(&seen, 60_000).as_deref(), Some("just now"));
+    assert_eq!(declined(&seen, 0), None);
+}
+
+/// Until then its guard would end PostgreSQL in the pause.
+#[actix::test]
+async fn a_leader_acts_as_paused_once_its_guard_has_no_deadline() {
+    let node = MadeUp::new("");
+    let paused = |holder, deadline| {
+        node.lease(holder);
+        node.see(|view| view.lease.deadline = deadline);
+        node.context.facts(0).paused
+    };
+    assert!(!paused(2, None) && !paused(1, Some(NEVER)), "there is no pause");
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(paused(2, None) && paused(1, Some(NEVER)));
+    assert!(!paused(1, Some(7)) && !paused(1, None));
+}
+
+#[actix::test]
+async fn a_lost_quorum_is_told_by_a_node_that_had_one() {
+    let node = MadeUp::new("");
+    let told = |quorum_at| {
+        node.see(|view| view.raft.quorum_at = quorum_at);
+        node.context.publish();
+        node.context.local.borrow().sentence.contains("no quorum")
+    };
+    assert!(told(1) && !told(clock::now()) && !told(0));
+    assert!(told(clock::now().saturating_sub(100_000).max(1)), "longer ago than a ttl");
+}
+
+/// By the one another member is chosen, by the other no commit waits for this one any more.
+#[actix::test]
+async fn the_others_are_told_of_a_server_that_hangs_and_of_a_stop() {
+    let node = MadeUp::new("");
+    let told = || {
+        let facts = node.context.facts(0);
+        (facts.disk_hangs, facts.postmaster_hangs, facts.leaving)
+    };
+    assert_eq!(told(), (false, false, false));
+    assert_eq!([0, 0].map(|round| node.context.facts(round).serial), [2, 3]);
+    node.context.seen.borrow_mut().server.disk_hangs = true;
+    assert_eq!(told(), (true, false, false));
+    node.context.seen.borrow_mut().server.postmaster_hangs = true;
+    assert_eq!(told(), (true, true, false));
+    node.context.asked.requests.borrow_mut().stop = true;
+    assert_eq!(told(), (true, true, true));
+}
+
+/// Only the node itself can measure that.
+/// Spec: CON-5.
+#[actix::test]
+async fn the_others_are_told_of_the_slowest_write_of_its_log() {
+    let node = MadeUp::new("");
+    node.see(|view| view.raft.fsync_max_us = 41_001);
+    assert_eq!(node.context.facts(0).log_write_us_max, 41_001);
+}
+
+/// With a quorum a standby counts for the choice of the next leader only once it has left the last one. Promise P2.
+#[actix::test]
+async fn the_others_are_told_which_leader_a_standby_has_left() {
+    let node = MadeUp::new("");
+    let knowledge = Node { detached_at: 30, ..Node::default() };
+    node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
+    assert_eq!(node.context.facts(0).detached_at, 30);
+}
+
+/// It would be chosen before others that can lead. Promise P7.
+#[actix::test]
+async fn the_others_are_told_of_a_promotion_that_failed() {
+    let node = MadeUp::new("");
+    let knowledge = Node { failed_timeline: 4, ..Node::default() };
+    node.context.flows.borrow_mut().note(&Machine::start(knowledge).0);
+    assert_eq!(node.context.facts(0).failed_timeline, 4);
+}
+
+/// It would be chosen, and refuse to be promoted.
+#[actix::test]
+async fn the_others_are_told_of_a_watchdog_that_is_missed() {
+    let told = |mode: &str| {
+        let node = MadeUp::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
+        node.context.facts(0).watchdog_failed
+    };
+    assert!(told("required") && !told("automatic"));
+}
+
+#[actix::test]
+async fn a_node_without_failover_never_leads() {
+    assert!(MadeUp::new("tags: {nofailover: true}\n").context.never_leads());
+    assert!(!MadeUp::new("").context.never_leads());
+}
+
+#[actix::test]
+async fn a_server_that_is_down_is_shown_with_the_reason() {
+    let node = MadeUp::new("");
+    let context = &node.context;
+    let shown = |rest: PgState, state: Option<State>| {
+        context.seen.borrow_mut().shown.rest = rest;
+        context.seen.borrow_mut().node_state = state;
+        context.pg_state()
+    };
+    assert_eq!(shown(PgState::Crashed, None), PgState::Crashed);
+    assert_eq!(shown(PgState::Stopped, Some(State::Building)), PgState::CreatingReplica);
+    assert!(!context.is_creating());
+    node.see(|view| view.cluster.pause = Some(Pause::default()));
+    assert_eq!(shown(PgState::Crashed, None), PgState::Stopped, "somebody stopped it");
+    assert_eq!(shown(PgState::InitdbFailed, None), PgState::InitdbFailed);
+    shown(PgState::Stopped, Some(State::Initialising));
+    assert!(context.is_creating());
+}
+
+/// The first lease of a cluster is as long as its first configuration says.
+#[actix::test]
+async fn a_node_tells_how_it_would_create_the_cluster() {
+    let first = |dcs: &str| {
+        let facts = MadeUp::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.facts(0);
+        (facts.bootstrap_ttl_ms, facts.begins_as_standby)
+    };
+    assert_eq!(first("ttl: 40"), (Some(40_000), false));
+    assert_eq!(first("ttl: 50, standby_cluster: {host: h}"), (Some(50_000), true));
+}
+
+/// A reinitialize would remove it.
+#[actix::test]
+async fn data_of_another_cluster_is_told_from_ours() {
+    let node = MadeUp::new("");
+    let foreign = |system_identifier: &str| {
+        node.context.seen.borrow_mut().server.data = DataDirectory::Present {
+            system_identifier: system_identifier.into(),
+            timeline: 1,
+            lsn: Lsn(0),
+            was_primary: true,
+            clean: true,
+        };
+        node.context.holds_foreign_data().is_some()
+    };
+    assert!(!foreign("8"), "there is no cluster yet");
+    node.lease(2);
+    assert!(foreign("8") && !foreign("7"));
+}
+
+#[actix::test]
+async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
+    let node = MadeUp::new("");
+    let view = MachineView { flow: "restart".into(), ..MachineView::default() };
+    node.context.show((2, view));
+    node.context.hide(1, "restart");
+    assert_eq!(node.context.local.borrow().machines.len(), 1, "its successor shows it");
+    node.context.hide(2, "restart");
+    assert!(node.context.local.borrow().machines.is_empty());
+
+    assert_eq!(node.context.seen.borrow().node_state, None);
+    let (flow, state) = (String::from("node"), String::from("following"));
+    node.context.show((3, MachineView { flow, state, ..MachineView::default() }));
+    assert_eq!(node.context.seen.borrow().node_state, Some(State::Following));
+    assert!(!node.context.local.borrow().watchdog.mode.is_empty());
+}
+
+/// By it `surus ctl` knows this node's REST interface. The made-up node had no directory for it when it began.
+/// Spec: SEC-21.
+#[actix::test]
+async fn the_others_are_told_the_certificate_of_the_rest_interface() {
+    let node = MadeUp::new("");
+    let config = node.context.config();
+    std::fs::create_dir_all(&config.raft.data_dir).expect("it can be made");
+    node.context.rest.encrypt(&config).expect("a certificate is made");
+    let told = node.context.facts(0).certificate;
+    assert!(told.as_ref().is_some_and(|digits| digits.len() == 64), "{told:?}");
+    node.context.publish();
+    let end = node.context.local.borrow().rest_certificate_ends_at.expect("it has one");
+    assert!(end > clock::epoch_s() as i64 + 9 * 365 * 24 * 3600, "{end}");
+}

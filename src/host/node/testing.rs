@@ -1,0 +1,273 @@
+//! A made-up node for tests: its view of the cluster is what a test says, and neither a consensus nor
+//! PostgreSQL runs beside it. Its decisions are seen in milliseconds.
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use actix::{AsyncContext, Context};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::sync::{mpsc, watch};
+
+use crate::consensus::Consensus;
+use crate::guard::Guard;
+use crate::guard::deadline::lock;
+use crate::node::NodeContext;
+use crate::node::api::scheduled_restart::ScheduledRestart;
+use crate::node::provision::method_history::TriedMethods;
+use crate::node::state::context::{Asked, Guarding, Wake};
+use crate::os::clock;
+use crate::postgres::process::callback::Callbacks;
+use crate::postgres::testing::{control_data, install};
+use crate::postgres::{Connection, Server};
+use crate::rest::Interface;
+use crate::rest::handle::Handle;
+use crate::storage::journal::Journal;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::state::{HistoryRow, Initialize, Lease, Member, Purpose};
+use surus_pure::config::{Dynamic, HostPort, load};
+use surus_pure::flow::node::Node;
+use surus_pure::machine::{Machine, Record};
+use surus_pure::operation::Source;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::view::{Heard, LocalView, View};
+
+const FILE: &str = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\
+    raft: {data_dir: DIR/state, self_addr: '127.0.0.1:2380'}\n\
+    postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
+    authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
+
+/// PostgreSQL 16, which refuses the value `bad` of every setting.
+const POSTGRES: &str = r#"name=$(sed -n "s/ = 'bad'$//p" "$4/postgresql.conf" 2> /dev/null)
+if test -n "$name"; then
+    echo "LOG:  invalid value for parameter \"$name\": \"bad\""
+    exit 1
+fi
+echo 'postgres (PostgreSQL) 16.1'"#;
+
+/// The node n1, whose id is 1, beside the member n2; there is no cluster and no leader.
+pub struct MadeUp {
+    /// The values that its flows would share.
+    pub context: Rc<NodeContext>,
+    /// Its directory, with the file `surus.yml` and the data directory `data`.
+    pub dir: TempDir,
+    view: watch::Sender<Arc<View>>,
+}
+
+impl MadeUp {
+    /// As [`MadeUp::new`], with programs, and a guard that is armed for the lease 3.
+    pub fn armed(more: &str) -> MadeUp {
+        let node = MadeUp::new(more);
+        node.install_programs();
+        let guard = Rc::new(Guard::unread(3, clock::now() + 60_000));
+        *node.context.guarding.process.borrow_mut() = Some(guard);
+        lock(&node.context.guarding.deadline).epoch = 3;
+        node
+    }
+
+    /// `more` are lines for the end of its file, in the section `postgresql`; `DIR` stands for its directory.
+    pub fn new(more: &str) -> MadeUp {
+        let dir = tempfile::tempdir().expect("a directory");
+        let place = dir.path();
+        let text = format!("{FILE}{more}").replace("DIR", &place.display().to_string());
+        let file = place.join("surus.yml");
+        std::fs::write(&file, &text).expect("written");
+        let config = load(&file, &text, &BTreeMap::new()).expect("a good file");
+        let config = Arc::new(RwLock::new(Arc::new(config)));
+        let (view_in, view) = watch::channel(Arc::new(first_view()));
+        let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
+        let (dynamic, dynamic_out) = watch::channel(Arc::new(Dynamic::default()));
+        let handle = Handle {
+            config: config.clone(),
+            view: view.clone(),
+            local: local_out,
+            dynamic: dynamic_out,
+            requests: mpsc::channel(1).0,
+        };
+        let free = HostPort { host: "127.0.0.1".into(), port: 0 };
+        let context = Rc::new(NodeContext {
+            id: 1,
+            config,
+            server: RefCell::new(Some(server(&dir))),
+            journal: RefCell::new(Journal::open(&place.join("journal")).expect("it opens")),
+            consensus: Context::<Consensus>::new().address(),
+            rest: Interface::open(handle, &free).expect("a free port"),
+            guarding: Guarding::with(Arc::default()),
+            view,
+            local,
+            dynamic,
+            wake: Wake::default(),
+            seen: RefCell::default(),
+            asked: Asked {
+                scheduled_restart: RefCell::new(ScheduledRestart::load(place)),
+                ..Asked::default()
+            },
+            copying: RefCell::default(),
+            tried_methods: RefCell::new(TriedMethods::load(place)),
+            sync_names: RefCell::default(),
+            machines: RefCell::default(),
+            flows: RefCell::default(),
+            callbacks: RefCell::new(Callbacks::new(place.to_owned(), None)),
+            is_over: Cell::new(false),
+        });
+        MadeUp { context, dir, view: view_in }
+    }
+
+    /// A node with a pipe as its watchdog, which can be used while [`MadeUp::read_watchdog`]'s file is open.
+    pub fn with_watchdog() -> MadeUp {
+        let node = MadeUp::new("watchdog: {mode: automatic, driver: testing, device: DIR/pipe}\n");
+        let device = node.dir.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, device, 0o600.into()).expect("a pipe");
+        node
+    }
+
+    /// The reading end of its watchdog.
+    pub fn read_watchdog(&self) -> File {
+        let device = self.dir.path().join("pipe");
+        let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(device);
+        opened.expect("it opens")
+    }
+
+    /// An earlier life of its daemon has left the watchdog counting.
+    pub fn leave_watchdog_counting(&self) {
+        let notes = self.dir.path().join("pipe.notes/pipe");
+        std::fs::create_dir_all(&notes).expect("a directory");
+        std::fs::write(notes.join("state"), "active\n").expect("written");
+    }
+
+    /// Puts a cluster into the data directory whose control file cannot be read; returns the path of its PG_VERSION.
+    pub fn has_data(&self) -> PathBuf {
+        self.install("pg_controldata", "exit 1");
+        let version = self.dir.path().join("data/PG_VERSION");
+        std::fs::write(&version, "15").expect("written");
+        version
+    }
+
+    /// Changes the view that the consensus published last.
+    pub fn see(&self, change: impl FnOnce(&mut View)) {
+        self.view.send_modify(|view| change(Arc::make_mut(view)));
+    }
+
+    /// The cluster exists, and this member holds the lease.
+    pub fn lease(&self, holder: RaftId) {
+        self.see(|view| {
+            let system_identifier = String::from("7");
+            view.cluster.initialize = Initialize::Done { system_identifier };
+            view.cluster.lease = Some(Lease::new(holder, 3, 30_000, Purpose::Lead));
+            (view.lease.held, view.lease.epoch) = (holder == 1, 3);
+        });
+    }
+
+    /// The log says that this member was promoted where the timeline `left` was at `lsn`.
+    pub fn promoted(&self, name: &str, left: u32, lsn: u64) {
+        let (reason, timestamp) = (String::new(), String::new());
+        let new_leader = name.to_owned();
+        let row = HistoryRow { timeline: left, lsn: Lsn(lsn), reason, timestamp, new_leader };
+        self.see(|view| view.cluster.history.push(row));
+    }
+
+    /// Its PostgreSQL streams from this server, or should.
+    pub fn follow(&self, source: &Source) {
+        let record = Record {
+            seq: 1,
+            visit: 1,
+            from: None,
+            to: "following".into(),
+            cause: String::new(),
+            knowledge: Node { upstream: Some(source.clone()), ..Node::default() },
+            chart: String::new(),
+        };
+        self.context.flows.borrow_mut().note(&Machine::resume(record).0);
+    }
+
+    /// These facts have just arrived, and no others ever did.
+    pub fn hear(&self, facts: Facts) {
+        let heard = (facts.raft_id, Heard { facts: facts.into(), heard_at: clock::now() });
+        self.see(|view| view.facts = [heard].into());
+    }
+
+    /// Facts of this node itself are there as well, before all others; they say nothing.
+    pub fn hear_itself(&self) {
+        let own = Heard { heard_at: clock::now(), ..Heard::default() };
+        self.see(|view| {
+            view.facts.insert(1, own);
+        });
+    }
+
+    /// Puts this dynamic configuration into force; the log does not have it.
+    pub fn configure(&self, config: &Value) {
+        self.context.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(config))));
+    }
+
+    /// PostgreSQL has given this answer last.
+    pub fn answer(&self, sql: SqlFacts) {
+        self.context.seen.borrow_mut().server.sql = Some(sql);
+    }
+
+    /// Its PostgreSQL runs, and is reached by this login.
+    pub fn runs_at(&self, login: Connection) {
+        self.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
+        self.context.seen.borrow_mut().server.postmaster_alive = true;
+    }
+
+    /// Puts its data where a disk has no room: nothing is free below /proc.
+    pub fn has_full_disk(&self) {
+        let data_dir = PathBuf::from("/proc/sys");
+        self.context.server.borrow_mut().as_mut().expect("it has one").data_dir = data_dir;
+    }
+
+    /// Gives it programs that tell a version, a control file and refused settings, and start nothing.
+    pub fn install_programs(&self) {
+        self.install("postgres", POSTGRES);
+        self.install("pg_controldata", &control_data("shut down"));
+    }
+
+    /// Puts this shell script in the place of a program of PostgreSQL's.
+    pub fn install(&self, name: &str, script: &str) {
+        install(self.dir.path(), name, script);
+        let programs = self.dir.path().join("bin");
+        self.context.server.borrow_mut().as_mut().expect("it has one").bin_dir = programs;
+    }
+
+    /// True when the next cycle was asked for since the last question.
+    pub async fn is_woken(&self) -> bool {
+        let asked = self.context.wake.cycle.notified();
+        tokio::time::timeout(Duration::ZERO, asked).await.is_ok()
+    }
+}
+
+/// True when this is so within that time.
+pub async fn within(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
+    let coming = async {
+        while !is_so() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(at_most, coming).await.is_ok()
+}
+
+fn first_view() -> View {
+    let member = |id: RaftId| {
+        let conn_url = format!("postgres://10.0.0.{id}:5432/postgres");
+        (id, Member { name: format!("n{id}"), conn_url, ..Member::default() })
+    };
+    let mut view = View { own_id: 1, own_name: "n1".into(), ..View::default() };
+    view.cluster.members = [member(1), member(2)].into();
+    view
+}
+
+/// Nothing listens at its address.
+fn server(dir: &TempDir) -> Server {
+    let state_dir = dir.path().join("postgresql");
+    std::fs::create_dir(&state_dir).expect("mkdir");
+    let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
+    let pgpass = dir.path().join("pgpass");
+    Server { state_dir, connection, pgpass, ..Server::example(dir.path()) }
+}

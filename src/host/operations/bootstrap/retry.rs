@@ -1,0 +1,171 @@
+//! Repetition of the steps of a cluster's creation after the guard has stopped PostgreSQL.
+//!
+//! A daemon that restarts around its guard's deadline finds a server that is about to be stopped,
+//! or was. That is no fault of the cluster that is being created: a step waits until the lease is
+//! live again, and is repeated on a server that runs. Where the lease is lost instead, the flow
+//! leaves the state, which cancels the step.
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::guard::deadline::lock;
+use crate::node::NodeContext;
+use crate::operations::{bootstrap, guard, recovery_target, start_stop};
+use crate::os::clock;
+use surus_pure::operation::{Report, StartAs};
+use surus_pure::problem::Problem;
+
+const STEP: Duration = Duration::from_millis(50);
+/// Time within which the guard stops a server and counts the stop.
+const FENCE_MAX: Duration = Duration::from_millis(700);
+
+/// The server that a step needs.
+#[derive(Clone, Copy, Debug)]
+pub enum Needs {
+    /// None: the step starts one itself, or needs none.
+    Nothing,
+    /// The restored one, in recovery or past it.
+    Restored,
+    /// The restored one, past recovery.
+    Recovered,
+    /// A primary with its usual configuration.
+    Primary,
+}
+
+/// Runs a step of the creation, and repeats it where it failed because the guard stopped
+/// PostgreSQL. Without a time limit of its own.
+///
+/// # Errors
+/// Those of the step, if the guard stopped nothing meanwhile and the lease is live.
+pub async fn retried<F>(
+    context: &Rc<NodeContext>,
+    needs: Needs,
+    step: impl Fn() -> F,
+) -> Result<Report, Problem>
+where
+    F: Future<Output = Result<Report, Problem>>,
+{
+    loop {
+        let fences = fences(context);
+        let done = match revive(context, needs).await {
+            Ok(_) => step().await,
+            Err(problem) => Err(problem),
+        };
+        let Err(problem) = done else { return done };
+        tokio::time::sleep(FENCE_MAX).await;
+        if failed_by_itself(context, fences) {
+            return Err(problem);
+        }
+        tracing::info!(%problem, "the guard stopped PostgreSQL; goes on when the lease is live");
+    }
+}
+
+/// True when the guard, which had counted so many stops then, has stopped nothing since.
+fn failed_by_itself(context: &NodeContext, fences: u64) -> bool {
+    fences == self::fences(context) && is_live(context)
+}
+
+/// Waits for a live lease, arms the guard, and starts the server that the step needs.
+async fn revive(context: &Rc<NodeContext>, needs: Needs) -> Result<Report, Problem> {
+    let epoch = live_epoch(context).await;
+    guard::arm_guard(context, epoch).await?;
+    let server = context.server()?;
+    if server.hold_postmaster().await?.is_some() {
+        return Ok(Report::Done);
+    }
+    let restart = async || {
+        let method = server.bootstrap_marker()?.ok_or("nothing was restored here")?.method;
+        bootstrap::start_restored(context, epoch, &method).await
+    };
+    match needs {
+        Needs::Nothing => Ok(Report::Done),
+        Needs::Restored => restart().await,
+        Needs::Recovered => {
+            restart().await?;
+            recovery_target::await_recovery(context).await
+        }
+        Needs::Primary => start_stop::start(context, StartAs::Primary { epoch }).await,
+    }
+}
+
+/// Waits until our lease has a deadline ahead; returns its epoch.
+async fn live_epoch(context: &Rc<NodeContext>) -> u64 {
+    loop {
+        if is_live(context) {
+            return lock(&context.guarding.deadline).epoch;
+        }
+        context.until_view_changes(STEP).await;
+    }
+}
+
+/// Number of times that the guard has stopped PostgreSQL.
+fn fences(context: &NodeContext) -> u64 {
+    context.guarding.process.borrow().as_ref().map_or(0, |guard| guard.view().fenced_count)
+}
+
+fn is_live(context: &NodeContext) -> bool {
+    lock(&context.guarding.deadline).deadline.is_some_and(|at| at > clock::now())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::guard::Guard;
+    use crate::node::testing::MadeUp;
+
+    /// A daemon that came back in the middle of the creation may have none. Promise P1.
+    #[actix::test]
+    async fn no_step_of_the_creation_begins_without_a_guard() {
+        let node = MadeUp::new("watchdog: {mode: off}\n");
+        node.context.guarding.program.set("/bin/false".into()).expect("it is new");
+        lock(&node.context.guarding.deadline).deadline = Some(clock::now() + 60_000);
+        let step = || std::future::ready(Ok(Report::Done));
+        let refused = retried(&node.context, Needs::Nothing, step).await.expect_err("none starts");
+        assert!(refused.says("the guard could not be started"), "{refused}");
+    }
+
+    /// The server ends first, and the guard counts that a moment later. What fails by itself after that is not repeated
+    /// for ever.
+    #[actix::test]
+    async fn a_step_whose_server_the_guard_has_stopped_is_repeated() {
+        let node = MadeUp::new("watchdog: {mode: off}\n");
+        let deadline = clock::now() + 60_000;
+        let guard = Rc::new(Guard::unread(3, deadline));
+        guard.begin_reading();
+        *node.context.guarding.process.borrow_mut() = Some(guard.clone());
+        {
+            let mut shared = lock(&node.context.guarding.deadline);
+            (shared.epoch, shared.deadline) = (3, Some(deadline));
+        }
+        let calls = Cell::new(0);
+        let step = || {
+            calls.set(calls.get() + 1);
+            if calls.get() == 1 {
+                let guard = guard.clone();
+                actix::spawn(async move { guard.note_stop() });
+            }
+            let ended: Result<Report, Problem> = Err("PostgreSQL has ended".into());
+            std::future::ready(if calls.get() < 3 { ended } else { Ok(Report::Done) })
+        };
+        let done = retried(&node.context, Needs::Nothing, step).await;
+        assert!(done.is_err() && calls.get() == 2, "{done:?} after {} calls", calls.get());
+    }
+
+    /// Else a step of the creation would begin under a lease that is over.
+    #[actix::test]
+    async fn only_a_lease_with_a_deadline_ahead_is_live() {
+        let node = MadeUp::new("");
+        let live = |deadline| {
+            lock(&node.context.guarding.deadline).deadline = deadline;
+            is_live(&node.context)
+        };
+        assert!(!live(None) && !live(Some(clock::now())));
+        assert!(!failed_by_itself(&node.context, 0), "the guard stops the server just now");
+        assert!(live(Some(clock::now() + 60_000)));
+        lock(&node.context.guarding.deadline).epoch = 5;
+        assert_eq!(live_epoch(&node.context).await, 5);
+        assert!(failed_by_itself(&node.context, 0) && !failed_by_itself(&node.context, 1));
+    }
+}

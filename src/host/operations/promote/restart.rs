@@ -1,0 +1,68 @@
+//! Restarts of a server that is being promoted, where a command of the operator's stands in the way.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::guard::deadline::lock;
+use crate::node::standby::restore_command;
+use crate::node::standby::restore_command::RECOVERY_MAX;
+use crate::node::{NodeContext, config_files};
+use crate::operations::guard;
+use crate::operations::start_stop::must_be_ours;
+use crate::postgres::postmaster::start::Ready;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::operation::{Source, StopMode};
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::Problem;
+
+const FAST_STOP_MAX: Duration = Duration::from_millis(FAST_STOP_MS_MAX);
+
+/// Restarts a standby that is to be promoted without its restore_command, which hangs, or may have
+/// ended PostgreSQL. The next operation that points or starts it writes the files with the command
+/// again.
+///
+/// # Errors
+/// It does not stop, the guard is not armed any more, or it does not start again.
+pub async fn restart_without_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    restart(context, Some(&None), Ready::Accepting, "restore_command = ''\n").await
+}
+
+/// Restarts a standby that ended while it was promoted, and needs its restore_command.
+///
+/// # Errors
+/// As for [`restart_without_archive`].
+pub async fn restart_with_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    restart(context, Some(&None), Ready::Accepting, "").await
+}
+
+/// Restarts a server that has left recovery but for its recovery_end_command, which hangs or has ended
+/// it. It goes on as a primary on the timeline that it has begun, and the command is not run again.
+///
+/// # Errors
+/// It does not stop, the guard is not armed any more, or it does not start again.
+pub async fn restart_without_end_command(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    restart(context, None, Ready::ReadWrite, "").await
+}
+
+async fn restart(
+    context: &Rc<NodeContext>,
+    standby: Option<&Option<Source>>,
+    ready: Ready,
+    last_line: &str,
+) -> Result<(), Problem> {
+    let server = context.server()?;
+    let _doing = context.doing(PgState::Restarting);
+    server.stop(StopMode::Fast, Some(FAST_STOP_MAX)).await?;
+    restore_command::forget(context);
+    let server = context.listening_as_configured()?;
+    must_be_ours(context, &server).await?;
+    // The stop took its time, and what is started here is about to write.
+    guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
+    let mut files = config_files::files(context, &server, standby).await?;
+    if let Some(text) = &mut files.postgresql_conf {
+        text.push_str(last_line);
+    }
+    server.start(&files, RECOVERY_MAX, ready).await?;
+    context.seen.borrow_mut().server.postmaster_alive = true;
+    context.wake.postmaster.notify_one();
+    Ok(())
+}

@@ -1,0 +1,221 @@
+//! The account that programs run as when the daemon is root: the data directory's owner, or
+//! `postgres`.
+use std::ffi::{CStr, CString};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use surus_pure::problem::{Problem, problem};
+
+/// A system account with everything a program needs of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    /// Login name.
+    pub name: String,
+    /// User id.
+    pub uid: u32,
+    /// Primary group.
+    pub gid: u32,
+    /// Supplementary groups, `gid` included.
+    pub groups: Vec<u32>,
+    /// Home directory; programs get it as HOME.
+    pub home: PathBuf,
+}
+
+impl Account {
+    /// The account for a data directory; `None` unless the daemon is root. Never root itself:
+    /// PostgreSQL refuses to run as root.
+    pub fn for_data_dir(data_dir: &Path) -> Result<Option<Account>, Problem> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(None);
+        }
+        let owner = std::fs::metadata(data_dir).map(|meta| meta.uid()).ok();
+        match owner.filter(|uid| *uid != 0) {
+            Some(uid) if link_of_another(data_dir, uid) => Err(problem!(
+                "postgresql.data_dir: {} leads to uid {uid}'s directory by a symbolic link of \
+                 another account: name the directory itself, or make the link as root",
+                data_dir.display()
+            )),
+            Some(uid) => Account::by_uid(uid).map(Some),
+            None => Account::by_name("postgres").map(Some),
+        }
+    }
+
+    pub fn by_name(name: &str) -> Result<Account, Problem> {
+        let wanted = CString::new(name).map_err(|_| format!("`{name}` is not an account name"))?;
+        // SAFETY: every pointer outlives the call.
+        lookup(|entry, buffer, len, found| unsafe {
+            libc::getpwnam_r(wanted.as_ptr(), entry, buffer, len, found)
+        })
+        .ok_or_else(|| problem!("there is no account `{name}` to run PostgreSQL as: create it"))
+    }
+
+    pub fn by_uid(uid: u32) -> Result<Account, Problem> {
+        // SAFETY: every pointer outlives the call.
+        lookup(|entry, buffer, len, found| unsafe {
+            libc::getpwuid_r(uid, entry, buffer, len, found)
+        })
+        .ok_or_else(|| problem!("the data directory belongs to uid {uid}, which has no account"))
+    }
+
+    /// Takes this identity permanently, in a forked child before its exec.
+    ///
+    /// Only async-signal-safe calls: no allocation, no locks.
+    pub fn assume(&self) -> io::Result<()> {
+        // SAFETY: plain system calls with a pointer to a live slice.
+        let failed = unsafe {
+            libc::setgroups(self.groups.len(), self.groups.as_ptr()) != 0
+                || libc::setgid(self.gid) != 0
+                || libc::setuid(self.uid) != 0
+        };
+        if failed { Err(io::Error::last_os_error()) } else { Ok(()) }
+    }
+
+    /// Takes this identity as the effective one of the calling thread alone.
+    ///
+    /// # Errors
+    /// The kernel refuses, for example because the daemon is not root.
+    pub fn assume_in_thread(&self) -> io::Result<()> {
+        let gid = rustix::process::Gid::from_raw(self.gid);
+        let uid = rustix::process::Uid::from_raw(self.uid);
+        let groups: Vec<_> =
+            self.groups.iter().map(|gid| rustix::process::Gid::from_raw(*gid)).collect();
+        rustix::thread::set_thread_groups(&groups)?;
+        rustix::thread::set_thread_gid(gid)?;
+        rustix::thread::set_thread_uid(uid)?;
+        Ok(())
+    }
+
+    /// Gives a file or directory (not what a symlink points to) to this account.
+    pub fn own(&self, path: &Path) -> io::Result<()> {
+        std::os::unix::fs::lchown(path, Some(self.uid), Some(self.gid))
+    }
+}
+
+/// True when a symbolic link on the way belongs neither to root nor to `owner`: its maker would
+/// choose the account that PostgreSQL runs as.
+fn link_of_another(data_dir: &Path, owner: u32) -> bool {
+    data_dir.ancestors().any(|path| {
+        let meta = std::fs::symlink_metadata(path);
+        meta.is_ok_and(|meta| meta.is_symlink() && meta.uid() != 0 && meta.uid() != owner)
+    })
+}
+
+fn lookup(
+    call: impl Fn(*mut libc::passwd, *mut libc::c_char, usize, *mut *mut libc::passwd) -> i32,
+) -> Option<Account> {
+    let mut buffer = vec![0; 16 * 1024];
+    // SAFETY: passwd is a plain C struct; all zeroes is a value of it.
+    let mut entry: libc::passwd = unsafe { std::mem::zeroed() };
+    let mut found = std::ptr::null_mut();
+    let code = call(&mut entry, buffer.as_mut_ptr(), buffer.len(), &mut found);
+    if code != 0 || found.is_null() {
+        return None;
+    }
+    // SAFETY: on success both strings lie in `buffer`, which is alive.
+    let (name, home) = unsafe { (CStr::from_ptr(entry.pw_name), CStr::from_ptr(entry.pw_dir)) };
+    Some(Account {
+        name: name.to_string_lossy().into_owned(),
+        uid: entry.pw_uid,
+        gid: entry.pw_gid,
+        groups: groups(name, entry.pw_gid),
+        home: PathBuf::from(home.to_string_lossy().into_owned()),
+    })
+}
+
+fn groups(name: &CStr, gid: u32) -> Vec<u32> {
+    let mut groups = vec![0; 256];
+    let mut count = groups.len() as i32;
+    // SAFETY: `count` says how many the vector can hold.
+    let code = unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &mut count) };
+    if code < 0 {
+        return vec![gid];
+    }
+    groups.truncate(count as usize);
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::os::unix::fs::{lchown, symlink};
+
+    use super::*;
+    use crate::postgres::process::command::Program;
+
+    #[test]
+    fn finds_root_by_name_and_number() {
+        let root = Account::by_name("root").expect("every system has root");
+        assert_eq!(root, Account::by_uid(0).expect("every system has uid 0"));
+        assert!(root.groups.contains(&root.gid));
+        assert!(Account::by_name("no-such-account").expect_err("none").says("no-such"));
+    }
+
+    /// It would choose the account that PostgreSQL runs as.
+    #[test]
+    fn a_link_of_another_account_is_noticed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let link = dir.path().join("data");
+        std::os::unix::fs::symlink(dir.path(), &link).expect("a link");
+        assert!(!link_of_another(dir.path(), 0), "no link");
+        let own = rustix::process::geteuid();
+        if own.is_root() {
+            assert!(!link_of_another(&link, 4321), "root's link");
+            std::os::unix::fs::lchown(&link, Some(4321), None).expect("chown");
+        }
+        let maker = if own.is_root() { 4321 } else { own.as_raw() };
+        assert!(!link_of_another(&link, maker) && link_of_another(&link, maker + 1));
+        assert!(link_of_another(&link.join("below"), maker + 1));
+    }
+
+    #[test]
+    fn programs_run_as_the_owner_of_the_data_and_never_as_root() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (data, link) = (dir.path().join("data"), dir.path().join("link"));
+        std::fs::create_dir(&data).expect("mkdir");
+        if !rustix::process::geteuid().is_root() {
+            return assert_eq!(Account::for_data_dir(&data), Ok(None));
+        }
+        let Ok(nobody) = Account::by_name("nobody") else { return };
+        let user = |path: &Path| Account::for_data_dir(path).map(|found| found.map(|it| it.uid));
+        assert_ne!(user(&data), Ok(Some(0)), "the directory is root's");
+        nobody.own(&data).expect("chown");
+        assert_eq!(user(&data), Ok(Some(nobody.uid)));
+        symlink(&data, &link).and_then(|()| lchown(&link, Some(4321), None)).expect("a link");
+        assert!(user(&link).expect_err("its maker would choose").says("leads to uid"));
+    }
+
+    /// One group more than the account has would be root's.
+    #[tokio::test]
+    async fn a_program_has_the_identity_of_its_account_alone() {
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let numbers = |text: &str| -> BTreeSet<String> {
+            text.split_whitespace().map(str::to_owned).collect()
+        };
+        for name in ["nobody", "postgres"] {
+            let Ok(account) = Account::by_name(name) else { continue };
+            assert!(account.groups.contains(&account.gid));
+            for word in ["-u", "-g", "-G"] {
+                let known = std::process::Command::new("id").args([word, name]).output();
+                let known = String::from_utf8(known.expect("it runs").stdout).expect("numbers");
+                let program = Program::new("id", Path::new("/"), Some(&account)).arg(word);
+                let seen = program.run().await.expect("it runs").stdout;
+                assert_eq!(numbers(&seen), numbers(&known), "{name} {word}");
+            }
+        }
+    }
+
+    /// The change of identity takes back what was ordered before it: half a copy would go on beside the next daemon's.
+    #[tokio::test]
+    async fn a_program_of_another_account_ends_with_its_daemon() {
+        let Ok(nobody) = Account::by_name("nobody") else { return };
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let program = Program::new("setpriv", Path::new("/"), Some(&nobody)).arg("--dump");
+        let told = program.env("LC_ALL", "C").run().await.expect("it runs").stdout;
+        assert!(told.contains("Parent death signal: KILL"), "{told}");
+    }
+}

@@ -1,0 +1,91 @@
+//! Whether the kernel gives PostgreSQL's account an io_uring, for which `io_method` may ask from version 18 on.
+//!
+//! Containers and some distributions refuse it, and PostgreSQL ends at its start. Source:
+//! cloudnative-pg/cloudnative-pg#10446.
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use tokio::process::Command;
+
+use super::account::Account;
+use crate::os::environment::clean_environment;
+
+/// True where PostgreSQL could not begin one; false also where that cannot be told.
+pub async fn is_refused(run_as: Option<&Account>) -> bool {
+    is_refused_to_child(run_as, begin).await
+}
+
+/// Longest wait for the child.
+const LIMIT: Duration = Duration::from_secs(5);
+
+type Attempt = fn() -> io::Result<()>;
+
+/// A child makes the attempt: a filter of system calls may end the process that does.
+async fn is_refused_to_child(run_as: Option<&Account>, attempt: Attempt) -> bool {
+    let mut command = Command::new("true");
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    clean_environment(command.as_std_mut(), run_as);
+    let run_as = run_as.cloned();
+    // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
+    unsafe {
+        command.pre_exec(move || {
+            if let Some(account) = &run_as {
+                account.assume()?;
+            }
+            // Until its exec it holds a copy of the daemon's memory, with the passwords.
+            set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+            attempt()
+        });
+    }
+    let Ok(ended) = tokio::time::timeout(LIMIT, command.status()).await else { return false };
+    match ended {
+        Ok(status) => status.signal() == Some(libc::SIGSYS),
+        Err(e) => matches!(e.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)),
+    }
+}
+
+/// Begins a small one, which ends with the exec.
+fn begin() -> io::Result<()> {
+    // More than the 120 bytes of `struct io_uring_params`.
+    let mut params = [0_u64; 32];
+    // SAFETY: a system call with a pointer to live memory of that size.
+    match unsafe { libc::syscall(libc::SYS_io_uring_setup, 1_u32, params.as_mut_ptr()) } {
+        -1 => Err(io::Error::last_os_error()),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lack of memory or of descriptors may pass until the next start.
+    #[tokio::test]
+    async fn only_a_refusal_by_the_kernel_counts() {
+        let may_come: [Attempt; 2] =
+            [|| Ok(()), || Err(io::Error::from_raw_os_error(libc::ENOMEM))];
+        let refused: [Attempt; 3] = [
+            || Err(io::Error::from_raw_os_error(libc::EPERM)),
+            || Err(io::Error::from_raw_os_error(libc::ENOSYS)),
+            ended_by_a_filter,
+        ];
+        for (case, attempt) in may_come.into_iter().enumerate() {
+            assert!(!is_refused_to_child(None, attempt).await, "case {case}");
+        }
+        for (case, attempt) in refused.into_iter().enumerate() {
+            assert!(is_refused_to_child(None, attempt).await, "case {case}");
+        }
+        let switch = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
+        let is_off = switch.is_ok_and(|switch| switch.trim() == "2");
+        assert!(!is_off || is_refused(None).await, "no process gets one here");
+    }
+
+    fn ended_by_a_filter() -> io::Result<()> {
+        // SAFETY: a plain system call.
+        unsafe { libc::raise(libc::SIGSYS) };
+        Ok(())
+    }
+}

@@ -1,0 +1,373 @@
+//! The way to the local server: its socket, shown to `peer` as the server's own account, or TCP,
+//! with TLS as libpq's `sslmode` says.
+use std::os::unix::net::UnixStream as BlockingStream;
+use std::path::{Path, PathBuf};
+
+use rustix::net::{
+    AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect as connect_socket, socket_with,
+};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+use tokio_postgres::config::{ChannelBinding, SslMode as Wanted, SslNegotiation};
+use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
+use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::error::{Refusal, refusal};
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use crate::os::keepalive;
+use crate::os::procfs::blocking_in_turn;
+use crate::postgres::Connection;
+use crate::tls::libpq::{self, SslMode, keyword};
+use surus_pure::postgres::connection_security::{
+    negotiates_directly, refused_in_own_sessions, sslmode,
+};
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::problem::{ResultExt, problem};
+
+/// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.
+const ALPN_PROTOCOL: &[u8] = b"postgresql";
+
+/// Held while a thread is at the lock file or the socket; a disk that hangs keeps one, not one for each attempt.
+static AT_SOCKET: Mutex<()> = Mutex::const_new(());
+/// The same for the files of TLS.
+static AT_CERTIFICATES: Mutex<()> = Mutex::const_new(());
+
+/// A session and the task that reads for it.
+pub type Open = (Client, JoinHandle<()>);
+
+/// The way to the server by its Unix socket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Socket {
+    /// The running server's lock file: its fifth line names the first directory of sockets.
+    pub pid_file: PathBuf,
+    /// Account to connect as, for `peer` authentication; `None` unless the daemon is root.
+    pub account: Option<Account>,
+}
+
+/// Opens a session with `config` (user, password, options) at the address of `to`. The caller
+/// bounds the time. Each security keyword of `to` is enforced as in libpq, or the connection is
+/// refused before anything is sent.
+///
+/// # Errors
+/// [`Refusal`], in PostgreSQL's words where they exist.
+pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusal> {
+    if let Some(unusable) = refused_in_own_sessions(&to.options) {
+        return Err(Refusal::Denied(problem!("{unusable}")));
+    }
+    config.channel_binding(match keyword(&to.options, "channel_binding") {
+        Some("require") => ChannelBinding::Require,
+        Some("disable") => ChannelBinding::Disable,
+        _ => ChannelBinding::Prefer,
+    });
+    match socket_path(to).await? {
+        Some(path) => by_socket(to, config, path).await,
+        None => by_network(to, config).await,
+    }
+}
+
+/// Path of the running server's socket; `None`: no socket is wanted, or the server has none.
+pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refusal> {
+    if to.host.starts_with('/') {
+        return Ok(Some(Path::new(&to.host).join(format!(".s.PGSQL.{}", to.port))));
+    }
+    let Some(socket) = to.socket.clone() else { return Ok(None) };
+    let read = move || Files::of(socket.account.as_ref()).read(&socket.pid_file);
+    let read = blocking_in_turn(&AT_SOCKET, read).await;
+    let text = read.and_then(|read| read).map_err(Refusal::NotThere)?;
+    let file = text.as_deref().and_then(|text| postmaster_pid::parse(text).ok());
+    let dir = file.and_then(|file| file.socket_dir);
+    Ok(dir.map(|dir| Path::new(&dir).join(format!(".s.PGSQL.{}", to.port))))
+}
+
+async fn by_socket(to: &Connection, config: Config, path: PathBuf) -> Result<Open, Refusal> {
+    let place = path.display().to_string();
+    let account = to.socket.as_ref().and_then(|socket| socket.account.clone());
+    let open = move || open_socket(&path, account.as_ref());
+    let opened = blocking_in_turn(&AT_SOCKET, open).await;
+    let stream = opened
+        .and_then(|opened| opened.and_then(UnixStream::from_std).map_err(|e| e.to_string().into()))
+        .context(&place)
+        .map_err(Refusal::NotThere)?;
+    let opened = config.connect_raw(stream, NoTls).await;
+    Ok(driven(opened.map_err(|error| refusal(&place, &error))?))
+}
+
+/// Connects as `account`: the kernel notes the effective user of the thread that connects. The
+/// thread ends with the call, so that no other work is done under that identity. Blocks.
+fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<BlockingStream> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let connecting = || {
+        if let Some(account) = account {
+            account.assume_in_thread()?;
+        }
+        // Without waiting: a server that is frozen leaves its queue full, and a thread that waits for
+        // it would be lost.
+        let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+        connect_socket(&socket, &SocketAddrUnix::new(path)?)?;
+        Ok(BlockingStream::from(socket))
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("socket".into());
+        let ended = thread.spawn_scoped(scope, connecting)?.join();
+        ended.unwrap_or_else(|_| Err(std::io::Error::other("the connecting thread panicked")))
+    })
+}
+
+/// Connects by TCP in libpq's order: `prefer` goes on without TLS where TLS is refused, `allow` the
+/// other way round.
+async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
+    let mode = SslMode::parse(sslmode(&to.options)).map_err(Refusal::Denied)?;
+    let (first, second) = match mode {
+        SslMode::Disable => (SslMode::Disable, None),
+        SslMode::Allow => (SslMode::Disable, Some(SslMode::Require)),
+        SslMode::Prefer => (SslMode::Prefer, Some(SslMode::Disable)),
+        other => (other, None),
+    };
+    let refused = match attempt(to, &config, first).await {
+        Err(refused) if refused.is_denied() => refused,
+        other => return other,
+    };
+    let Some(second) = second else { return Err(refused) };
+    // A wrong password fails both ways: the first error is the clearer one.
+    attempt(to, &config, second).await.map_err(|_| refused)
+}
+
+async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
+    let stream = TcpStream::connect((to.host.as_str(), to.port)).await?;
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "no TCP_NODELAY");
+    }
+    keepalive::enable(&stream);
+    Ok(stream)
+}
+
+async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open, Refusal> {
+    let place = format!("{}:{}", to.host, to.port);
+    let stream = open_tcp(to).await.context(&place).map_err(Refusal::NotThere)?;
+    let mut config = config.clone();
+    if mode == SslMode::Disable {
+        config.ssl_mode(Wanted::Disable);
+        return open(config, stream, NoTls, &place).await;
+    }
+    config.ssl_mode(if mode == SslMode::Prefer { Wanted::Prefer } else { Wanted::Require });
+    let (options, public) = (to.options.clone(), to.public_host.clone());
+    let read = move || libpq::client(&options, mode, public.as_deref());
+    let client = blocking_in_turn(&AT_CERTIFICATES, read).await;
+    let mut client = client.and_then(|client| client).map_err(Refusal::Denied)?;
+    if negotiates_directly(&to.options) {
+        config.ssl_negotiation(SslNegotiation::Direct);
+        client.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
+    }
+    let mut maker = MakeRustlsConnect::new(client);
+    let name = match ServerName::try_from(to.host.as_str()) {
+        Ok(_) => to.host.as_str(),
+        Err(_) => "localhost",
+    };
+    let made = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut maker, name);
+    let tls = made.context(&place).map_err(Refusal::Denied)?;
+    open(config, stream, tls, &place).await
+}
+
+async fn open<S, T>(config: Config, stream: S, tls: T, place: &str) -> Result<Open, Refusal>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    T: TlsConnect<S>,
+    T::Stream: Send + 'static,
+{
+    let opened = config.connect_raw(stream, tls).await;
+    Ok(driven(opened.map_err(|error| refusal(place, &error))?))
+}
+
+fn driven<S, T>((client, connection): (Client, tokio_postgres::Connection<S, T>)) -> Open
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    // The next call of the client reports the end.
+    (client, tokio::spawn(async move { drop(connection.await) }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+    use crate::postgres::testing::{fatal, listening};
+    use surus_pure::postgres::conninfo::parse_conninfo;
+
+    /// Plays a server without TLS that asks for a cleartext password. Records what it receives.
+    async fn ask_for_password(
+        mut client: impl AsyncRead + AsyncWrite + Unpin,
+        received: &mut String,
+    ) {
+        let mut packet = [0; 4096];
+        while let Ok(length @ 1..) = client.read(&mut packet).await {
+            received.push_str(&String::from_utf8_lossy(&packet[..length]));
+            let reply = match packet[0] {
+                0 if length == 8 => b"N".to_vec(),
+                0 => b"R\0\0\0\x08\0\0\0\x03".to_vec(),
+                b'p' => fatal("28P01"),
+                _ => return,
+            };
+            client.write_all(&reply).await.ok();
+        }
+    }
+
+    /// Returns what such a server receives from a session with these keywords.
+    async fn received_with(keywords: &str, uses_socket: bool) -> String {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (tcp, to) = listening().await;
+        let unix = tokio::net::UnixListener::bind(dir.path().join(format!(".s.PGSQL.{}", to.port)));
+        let unix = unix.expect("a socket");
+        let host = if uses_socket { dir.path().display().to_string() } else { to.host.clone() };
+        let options = parse_conninfo(keywords).expect("keywords");
+        let to = Connection { host, options, ..to };
+        let mut config = Config::new();
+        config.user("boss").password("secret");
+        let mut received = String::new();
+        let serve = async {
+            loop {
+                tokio::select! {
+                    Ok((client, _)) = tcp.accept() => ask_for_password(client, &mut received).await,
+                    Ok((client, _)) = unix.accept() => ask_for_password(client, &mut received).await,
+                    else => return,
+                }
+            }
+        };
+        tokio::select! {
+            opened = connect(&to, config) => assert!(opened.is_err(), "{keywords}"),
+            () = serve => panic!("the listeners failed"),
+        }
+        received
+    }
+
+    #[tokio::test]
+    async fn unmet_security_setting_withholds_the_password() {
+        for uses_socket in [false, true] {
+            assert!(received_with("", uses_socket).await.contains("secret"));
+            for keywords in [
+                "channel_binding=require",
+                "channel_binding=require sslmode=allow",
+                "channel_binding=required",
+                "gssencmode=require",
+                "require_auth=scram-sha-256",
+            ] {
+                let received = received_with(keywords, uses_socket).await;
+                assert!(!received.contains("secret"), "{keywords}, socket: {uses_socket}");
+            }
+        }
+        assert!(!received_with("sslrootcert=system", false).await.contains("secret"));
+    }
+
+    #[tokio::test]
+    async fn direct_negotiation_starts_with_tls_handshake() {
+        let received = received_with("sslmode=require sslnegotiation=direct", false).await;
+        assert!(received.starts_with('\x16') && received.contains("postgresql"), "{received:?}");
+    }
+
+    /// A frozen server's queue is full: a thread that waited for room in it would be lost.
+    #[test]
+    fn connecting_to_a_frozen_servers_socket_does_not_wait() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("socket");
+        let server =
+            socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::empty(), None)
+                .expect("a socket");
+        rustix::net::bind(&server, &SocketAddrUnix::new(&path).expect("short")).expect("bound");
+        rustix::net::listen(&server, 1).expect("listens");
+        let opened: Vec<_> = (0..8).map(|_| open_socket(&path, None)).collect();
+        assert!(opened.first().is_some_and(Result::is_ok), "{opened:?}");
+        assert!(opened.last().is_some_and(Result::is_err), "{opened:?}");
+    }
+
+    /// The monitor connects again and again, and gives up each time while the data directory's disk hangs.
+    #[tokio::test]
+    async fn a_lock_file_that_cannot_be_read_keeps_one_thread() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let pid_file = dir.path().join("postmaster.pid");
+        let socket = Some(Socket { pid_file, account: None });
+        let to = Connection { host: "127.0.0.1".into(), socket, ..Connection::default() };
+        let hangs = AT_SOCKET.lock().await;
+        let looking = Duration::from_millis(50);
+        assert!(tokio::time::timeout(looking, socket_path(&to)).await.is_err());
+        drop(hangs);
+        assert!(socket_path(&to).await.is_ok_and(|path| path.is_none()), "there is no server");
+    }
+
+    /// pg_hba.conf may admit a client with TLS alone, or without it alone.
+    #[tokio::test]
+    async fn a_refused_login_is_tried_with_tls_where_sslmode_allows_it() {
+        let (refuses, starts) = ("28000", "57P03");
+        for (mode, code, expected) in [
+            ("allow", refuses, 2),
+            ("prefer", refuses, 2),
+            ("disable", refuses, 1),
+            ("allow", starts, 1),
+        ] {
+            let (listener, to) = listening().await;
+            let asked = std::cell::Cell::new(0);
+            let refuse = async {
+                while asked.get() < 9 {
+                    let (mut client, _) = listener.accept().await.expect("a client");
+                    asked.set(asked.get() + 1);
+                    let mut question = client.read(&mut [0; 1024]).await;
+                    if matches!(question, Ok(8)) {
+                        // It asks for TLS first. One that has to have it goes away.
+                        client.write_all(b"N").await.expect("it waits for that");
+                        question = client.read(&mut [0; 1024]).await;
+                    }
+                    if question.is_ok_and(|bytes| bytes > 0) {
+                        client.write_all(&fatal(code)).await.expect("it waits for that");
+                    }
+                }
+            };
+            let options = vec![("sslmode".into(), mode.into())];
+            let to = Connection { options, ..to };
+            let mut config = Config::new();
+            config.user("boss");
+            let refused = tokio::select! {
+                opened = connect(&to, config) => opened.map(drop).expect_err("it is refused"),
+                () = refuse => panic!("it does not stop asking"),
+            };
+            assert_eq!(refused.is_denied(), code == refuses, "{refused:?}");
+            assert!(format!("{refused:?}").contains(code), "the first is the clearer: {refused:?}");
+            assert_eq!(asked.get(), expected, "{mode} {code}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_without_tls_is_refused_only_where_tls_is_required() {
+        for (mode, goes_on) in [("prefer", true), ("require", false)] {
+            let (listener, to) = listening().await;
+            let declines = async {
+                let (mut client, _) = listener.accept().await.expect("a client");
+                let asked = client.read(&mut [0; 1024]).await;
+                assert!(asked.is_ok_and(|bytes| bytes > 0));
+                client.write_all(b"N").await.expect("it waits for that");
+                client.read(&mut [0; 1024]).await.is_ok_and(|bytes| bytes > 0)
+            };
+            let options = vec![("sslmode".into(), mode.into())];
+            let to = Connection { options, ..to };
+            let mut config = Config::new();
+            config.user("boss");
+            let connecting = tokio::time::timeout(Duration::from_secs(60), connect(&to, config));
+            let (opened, went_on) = tokio::join!(connecting, declines);
+            assert_eq!(went_on, goes_on, "{mode}");
+            let refused = opened.expect("it ends").map(drop).expect_err("it is not let in");
+            assert_eq!(refused.is_denied(), !goes_on, "a server without TLS is up: {refused:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn tcp_session_uses_keepalives() {
+        let (_listener, to) = listening().await;
+        keepalive::assert_enabled(&open_tcp(&to).await.expect("connected"));
+    }
+}

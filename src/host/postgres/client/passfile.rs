@@ -1,0 +1,285 @@
+//! The passfile that libpq programs and walreceivers read.
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{FlockOperation, flock};
+
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::problem::Problem;
+
+/// Longest wait for another daemon that writes the same passfile.
+const TURN_MAX: Duration = Duration::from_secs(1);
+
+impl Server {
+    /// Puts `lines` (`host:port:database:user:password`, escaped) into the passfile, replacing
+    /// those for the same host, port, database and user; other lines stay, as a walreceiver may
+    /// need them at any time. Empty `lines` change nothing.
+    pub async fn write_passfile(&self, lines: &str) -> Result<(), Problem> {
+        if lines.trim().is_empty() {
+            return Ok(());
+        }
+        let (path, owner, lines) = (self.pgpass.clone(), self.run_as.clone(), lines.to_owned());
+        blocking(move || add(Files::of(owner.as_ref()), &path, &lines)).await?
+    }
+
+    /// Puts the passwords of `lines` into the lines that the passfile has for the same host, port,
+    /// database and user; adds none.
+    pub async fn renew_passfile(&self, lines: String) -> Result<(), Problem> {
+        let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
+        let renew = move |present: &str| renewed(present, &lines);
+        blocking(move || change(Files::of(owner.as_ref()), &path, renew)).await?
+    }
+
+    /// As [`Server::write_passfile`], for one program only: the lines that were not there before go
+    /// when the answer is dropped.
+    pub async fn lend_passfile(&self, lines: &str) -> Result<Lent, Problem> {
+        let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
+        let mut lent = Lent { path, owner, lines: String::new() };
+        if lines.trim().is_empty() {
+            return Ok(lent);
+        }
+        let lines = lines.to_owned();
+        blocking(move || {
+            let mut new = String::new();
+            change(Files::of(lent.owner.as_ref()), &lent.path, |present| {
+                new = without(&lines, present);
+                merge(present, &lines)
+            })?;
+            lent.lines = new;
+            Ok(lent)
+        })
+        .await?
+    }
+
+    /// PGPASSFILE with its value; `None` when `lines` is empty.
+    pub fn passfile_env(&self, lines: &str) -> Option<(&'static str, String)> {
+        (!lines.trim().is_empty()).then(|| ("PGPASSFILE", self.pgpass.display().to_string()))
+    }
+}
+
+/// Lines that were added to the passfile for one program; removed on drop.
+pub struct Lent {
+    path: PathBuf,
+    owner: Option<Account>,
+    lines: String,
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if self.lines.is_empty() {
+            return;
+        }
+        let files = Files::of(self.owner.as_ref());
+        if let Err(problem) = change(files, &self.path, |present| without(present, &self.lines)) {
+            tracing::warn!(%problem, "a password stays in the passfile");
+        }
+    }
+}
+
+/// Lock for one reader, merger and writer of a passfile at a time, as daemons may share one. It is
+/// taken on the file's directory; after a second the work goes on without it.
+struct Turn(#[expect(dead_code, reason = "the lock goes with the descriptor")] Option<File>);
+
+impl Turn {
+    fn take(files: Files<'_>, path: &Path) -> Turn {
+        let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) else {
+            return Turn(None);
+        };
+        let Ok(held) = files.below(dir, || File::open(dir)) else { return Turn(None) };
+        let begun = Instant::now();
+        while flock(&held, FlockOperation::NonBlockingLockExclusive).is_err() {
+            if begun.elapsed() > TURN_MAX {
+                return Turn(None);
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Turn(Some(held))
+    }
+}
+
+/// Puts the lines into the passfile.
+fn add(files: Files<'_>, path: &Path, lines: &str) -> Result<(), Problem> {
+    change(files, path, |present| merge(present, lines))
+}
+
+/// Changes the passfile, beside other daemons that do the same. One without a line goes.
+fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Result<(), Problem> {
+    let _turn = Turn::take(files, path);
+    let present = files.read(path)?.unwrap_or_default();
+    let changed = by(&present);
+    if changed == present {
+        return Ok(());
+    }
+    if changed.is_empty() { files.remove(path) } else { files.write_private(path, &changed) }
+}
+
+/// The passfile with these lines in the places of those for the same server and user.
+fn renewed(present: &str, new: &str) -> String {
+    let is_new = |line: &str| new.lines().any(|other| other == line);
+    let now = |line| {
+        let other = new.lines().find(|other| key(other) == key(line));
+        other.filter(|_| !is_new(line)).unwrap_or(line)
+    };
+    present.lines().map(|line| format!("{}\n", now(line))).collect()
+}
+
+fn without(present: &str, taken: &str) -> String {
+    let stays = |line: &&str| !taken.lines().any(|other| other == *line);
+    present.lines().filter(stays).map(|line| format!("{line}\n")).collect()
+}
+
+/// The passfile with the new lines. One for another server or user begins to count at once: it stands before the first
+/// line that fits both, as `*:*:*:*:…` does. All others keep their places: of the lines that fit libpq takes the first.
+pub(crate) fn merge(present: &str, new: &str) -> String {
+    let mut text = renewed(present, new);
+    for line in new.lines().filter(|line| !line.trim().is_empty()) {
+        if !text.lines().any(|other| other == line) {
+            let before = text.split_inclusive('\n').take_while(|other| !fits_too(other, line));
+            let place: usize = before.map(str::len).sum();
+            text.insert_str(place, &format!("{line}\n"));
+        }
+    }
+    text
+}
+
+/// True where libpq may take this line for a login for which `new` is meant.
+fn fits_too(line: &str, new: &str) -> bool {
+    let fits = |(one, other): (&&str, &&str)| one == other || [*one, *other].contains(&"*");
+    fields(line).iter().zip(&fields(new)).all(fits)
+}
+
+/// Host, port, database and user of a passfile line, as they are escaped there.
+fn fields(line: &str) -> Vec<&str> {
+    let mut escaped = false;
+    let parts = key(line).split(|c: char| {
+        let ends = c == ':' && !escaped;
+        escaped = c == '\\' && !escaped;
+        ends
+    });
+    parts.collect()
+}
+
+/// Key of a passfile line: everything before the fourth unescaped colon.
+fn key(line: &str) -> &str {
+    let mut colons = 0;
+    let mut escaped = false;
+    for (index, c) in line.char_indices() {
+        match c {
+            _ if escaped => escaped = false,
+            '\\' => escaped = true,
+            ':' => colons += 1,
+            _ => {}
+        }
+        if colons == 4 {
+            return &line[..index];
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    /// Daemons with one passfile: nobody's line is lost, and no draft is taken from under another.
+    #[test]
+    fn writers_of_one_passfile_do_not_disturb_each_other() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("pgpass");
+        let path = path.as_path();
+        // In rounds: the lock is not fair, and a writer that never pauses keeps the others waiting for too long.
+        for round in 0..20 {
+            let write = move |n| add(Files::of(None), path, &format!("host{n}:{round}:*:u:p\n"));
+            std::thread::scope(|scope| {
+                let writers: Vec<_> = (0..4).map(|n| scope.spawn(move || write(n))).collect();
+                writers.into_iter().for_each(|one| one.join().expect("ends").expect("written"));
+            });
+        }
+        let text = std::fs::read_to_string(path).expect("there");
+        assert_eq!(text.lines().count(), 80);
+        assert_eq!(std::fs::read_dir(dir.path()).expect("there").count(), 1, "no draft is left");
+    }
+
+    #[test]
+    fn lines_for_the_same_server_are_replaced() {
+        let present = "a:5432:*:rep:old\nb:5432:*:rep:kept\n";
+        let merged = merge(present, "a:5432:*:rep:new\n\nc:1:*:u\\:x:p\n");
+        assert_eq!(merged, "a:5432:*:rep:new\nb:5432:*:rep:kept\nc:1:*:u\\:x:p\n");
+        assert_eq!(merge(&merged, "c:1:*:u\\:x:q"), merged.replace("x:p", "x:q"));
+    }
+
+    /// A line of the operator's got behind one for all servers, and another password counted.
+    #[test]
+    fn a_line_that_is_there_keeps_its_place() {
+        let present = "a:5432:*:boss:one\n*:*:*:boss:two\n";
+        assert_eq!(merge(present, "a:5432:*:boss:one\n"), present);
+        let changed = merge(present, "a:5432:*:boss:three\n");
+        assert_eq!(changed, present.replace("one", "three"), "a new password counts");
+    }
+
+    /// Every replica was refused: in the account's own .pgpass `*:*:*:*:…` came first.
+    /// Source: hapostgres/pg_auto_failover#835.
+    #[test]
+    fn a_new_line_counts_before_one_for_all_servers() {
+        let (present, new) = ("a:1:*:boss:one\n*:*:*:*:two\n", "b\\:c:5432:*:rep:three\n");
+        assert_eq!(merge(present, new), format!("a:1:*:boss:one\n{new}*:*:*:*:two\n"));
+        let for_one = "b\\:c:5432:replication:rep:old\n";
+        assert_eq!(merge(for_one, new), format!("{new}{for_one}"), "a role has one password");
+        let others = "b\\:c:*:*:boss:two\n\nb:5432:*:rep:x\n";
+        assert_eq!(merge(others, new), format!("{others}{new}"), "none of them fits");
+    }
+
+    #[test]
+    fn lines_are_renewed_where_they_stand_and_none_is_added() {
+        let present = "# ours\na:5432:*:rep:old\nb:5432:*:rep:kept\n";
+        let new = "c:5432:*:rep:new\na:5432:*:rep:new\n";
+        assert_eq!(renewed(present, new), present.replace("old", "new"));
+        assert_eq!(renewed("", new), "");
+    }
+
+    #[test]
+    fn a_line_of_another_user_behind_an_escaped_colon_stays() {
+        let (old, new) = ("a\\:b:5432:*:one:x", "a\\:b:5432:*:two:y");
+        assert_eq!(merge(&format!("{old}\n"), new), format!("{old}\n{new}\n"));
+        assert_eq!(merge(&format!("{old}\n"), "a\\:b:5432:*:one:z"), "a\\:b:5432:*:one:z\n");
+    }
+
+    /// libpq passes over one that others may read, and the leader refuses a walreceiver without a password.
+    #[tokio::test]
+    async fn no_other_account_reads_the_passfile() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o750)).expect("chmod");
+        let server = Server { pgpass: dir.path().join("pgpass"), ..Server::example(dir.path()) };
+        server.write_passfile("a:1:*:u:one\n").await.expect("written");
+        let written = std::fs::metadata(&server.pgpass).expect("there");
+        assert_eq!(written.permissions().mode() & 0o777, 0o600);
+    }
+
+    /// Another daemon may hang while it writes: after a second it is not waited for.
+    #[tokio::test]
+    async fn a_lent_line_goes_with_its_program_and_all_others_stay() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let pgpass = dir.path().join("pgpass");
+        let server = Server { pgpass: pgpass.clone(), ..Server::example(dir.path()) };
+        let text = || std::fs::read_to_string(&pgpass).unwrap_or_default();
+        let (kept, lent) = ("b:1:*:u:two\n", "a:1:*:u:one\n");
+        drop(server.lend_passfile(lent).await.expect("lent"));
+        assert!(!pgpass.exists(), "nothing else is in it");
+        server.write_passfile(kept).await.expect("written");
+        let program = server.lend_passfile(lent).await.expect("lent");
+        assert_eq!(text(), format!("{kept}{lent}"));
+        drop(program);
+        assert_eq!(text(), kept);
+        drop(server.lend_passfile(kept).await.expect("lent"));
+        assert_eq!(text(), kept, "the operator's own line");
+        let _hangs = Turn::take(Files::of(None), &pgpass);
+        server.write_passfile(lent).await.expect("written");
+        assert_eq!(text(), format!("{kept}{lent}"));
+    }
+}

@@ -1,0 +1,97 @@
+//! Tries whether the postmaster answers a new client. One that hangs does not, while old sessions go on.
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
+
+use super::connect::socket_path;
+use crate::postgres::Connection;
+
+/// Pause before the next attempt where the queue of new clients is full.
+const AGAIN: Duration = Duration::from_secs(1);
+/// Limit for the address of a name: a name server that hangs says nothing of PostgreSQL.
+const NAME_MAX: Duration = Duration::from_secs(1);
+
+/// Returns once the server has done something with a new client, or none listens there; without a time limit.
+pub async fn until_answered(to: &Connection) {
+    match socket_path(to).await {
+        Ok(Some(path)) => by_socket(&path).await,
+        Ok(None) => by_network(lookup_host((to.host.as_str(), to.port))).await,
+        Err(_) => {}
+    }
+}
+
+async fn by_socket(path: &Path) {
+    loop {
+        match UnixStream::connect(path).await {
+            Ok(stream) => return leave(stream).await,
+            // A server that hangs accepts no client, and the kernel lets no more into its queue.
+            Err(error) if error.kind() == ErrorKind::WouldBlock => tokio::time::sleep(AGAIN).await,
+            Err(_) => return,
+        }
+    }
+}
+
+async fn by_network<T: Iterator<Item = SocketAddr>>(looking: impl Future<Output = io::Result<T>>) {
+    let Ok(Ok(found)) = tokio::time::timeout(NAME_MAX, looking).await else { return };
+    let found: Vec<SocketAddr> = found.collect();
+    if let Ok(stream) = TcpStream::connect(found.as_slice()).await {
+        leave(stream).await;
+    }
+}
+
+/// Sends nothing, so that the server closes without a line in its log, unless `log_connections` is on.
+async fn leave(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    stream.shutdown().await.ok();
+    stream.read_u8().await.ok();
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+
+    use super::*;
+    use crate::postgres::testing::listening;
+
+    const SHORT: Duration = Duration::from_millis(100);
+
+    #[tokio::test]
+    async fn a_postmaster_that_accepts_no_client_hangs() {
+        let (listener, to) = listening().await;
+        let mut answer = std::pin::pin!(until_answered(&to));
+        assert!(tokio::time::timeout(SHORT, answer.as_mut()).await.is_err());
+        drop(listener.accept().await.expect("a client"));
+        answer.await;
+        drop(listener);
+        until_answered(&to).await;
+    }
+
+    /// A healthy leader whose own name is not resolved would give way.
+    #[tokio::test]
+    async fn a_name_server_that_hangs_is_no_postmaster_that_does() {
+        let looking = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
+        tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("nothing is known");
+    }
+
+    /// Each client that gives up stays in the queue.
+    #[tokio::test]
+    async fn a_postmaster_whose_queue_is_full_hangs() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(".s.PGSQL.5432");
+        let flags = SocketFlags::empty();
+        let server = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
+        let server = server.expect("a socket");
+        rustix::net::bind(&server, &SocketAddrUnix::new(&path).expect("short")).expect("bound");
+        rustix::net::listen(&server, 1).expect("listens");
+        let mut queue = Vec::new();
+        while let Ok(client) = UnixStream::connect(&path).await {
+            queue.push(client);
+        }
+        let host = dir.path().display().to_string();
+        let to = Connection { host, port: 5432, ..Connection::default() };
+        assert!(tokio::time::timeout(SHORT, until_answered(&to)).await.is_err(), "{}", queue.len());
+    }
+}

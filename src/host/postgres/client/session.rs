@@ -1,0 +1,365 @@
+//! One SQL connection to the local server, with limits on everything that could hang.
+use std::time::Duration;
+
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
+
+use super::connect;
+use super::error::{Refusal, told};
+use crate::postgres::Connection;
+use surus_pure::postgres::session_options::{
+    LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
+};
+use surus_pure::problem::{Problem, problem};
+
+/// Limit for a connection attempt, authentication included.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The client's own limit for a statement is so much above `statement_timeout`.
+const LATER: Duration = Duration::from_secs(1);
+/// Attempts of [`Session::open_with_retries`]; in all they take half a minute.
+const ATTEMPTS_MAX: u32 = 15;
+
+/// An open connection; closed when dropped.
+pub struct Session {
+    client: Client,
+    driver: tokio::task::JoinHandle<()>,
+    /// Limit for one statement; `None`: none.
+    limit: Option<Duration>,
+}
+
+/// The result of a statement.
+#[derive(Clone, Debug, Default)]
+pub struct Table {
+    /// Names of the columns.
+    pub names: Vec<String>,
+    /// Their types; empty where they are not known.
+    pub types: Vec<Type>,
+    /// Each row's values as PostgreSQL writes them; `None`: null.
+    pub rows: Vec<Vec<Option<String>>>,
+}
+
+impl Session {
+    /// Opens with a short `statement_timeout`. `pg_stat_statements` does not record its statements.
+    ///
+    /// # Errors
+    /// [`Refusal`]: no server is there, or it refuses the login.
+    pub async fn open(to: &Connection, application_name: &str) -> Result<Session, Refusal> {
+        let statement_ms = to.statement_ms.unwrap_or(STATEMENT_MS);
+        let limit = Duration::from_millis(statement_ms.into()) + LATER;
+        Self::connect(to, application_name, statement_ms, Some(limit)).await
+    }
+
+    /// Opens without a limit for statements, as a checkpoint needs.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub async fn open_patient(to: &Connection, name: &str) -> Result<Session, Refusal> {
+        Self::connect(to, name, 0, None).await
+    }
+
+    /// The same, for a step that must not fail because the server was busy: one that is there, and lets no client in
+    /// within [`CONNECT_TIMEOUT`], is asked again.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub async fn open_with_retries(to: &Connection, name: &str) -> Result<Session, Refusal> {
+        let mut attempts = 1;
+        loop {
+            match Session::open_patient(to, name).await {
+                Err(Refusal::Failed(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
+                opened => return opened,
+            }
+        }
+    }
+
+    /// Opens for a user's own statements: with the settings that the role and the database give
+    /// every session, and without a limit for statements.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub async fn open_for_user(to: &Connection, name: &str) -> Result<Session, Refusal> {
+        Self::open_within(to, name, CONNECT_TIMEOUT).await
+    }
+
+    /// The same at a server that has `at_most` this time to let it in.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub async fn open_within(
+        to: &Connection,
+        name: &str,
+        at_most: Duration,
+    ) -> Result<Session, Refusal> {
+        Self::begin(to, config(to, name), (at_most, None)).await
+    }
+
+    async fn connect(
+        to: &Connection,
+        application_name: &str,
+        statement_timeout_ms: u32,
+        limit: Option<Duration>,
+    ) -> Result<Session, Refusal> {
+        let mut config = config(to, application_name);
+        let options = session_options(statement_timeout_ms);
+        config.options(options.as_str());
+        let limits = (CONNECT_TIMEOUT, limit);
+        let session = match Self::begin(to, config.clone(), limits).await {
+            Err(refused) if refused.is_after_login() => {
+                config.options(format!("{options} {NO_EVENT_TRIGGERS}"));
+                Self::begin(to, config, limits).await.map_err(|_| refused)?
+            }
+            begun => begun?,
+        };
+        session.run(LATER_TIMEOUTS).await.map_err(Refusal::Failed)?;
+        Ok(session)
+    }
+
+    async fn begin(
+        to: &Connection,
+        config: Config,
+        (at_most, limit): (Duration, Option<Duration>),
+    ) -> Result<Session, Refusal> {
+        let connecting = tokio::time::timeout(at_most, connect::connect(to, config));
+        // A server that starts or stops says so at once; one that is silent is there, and busy.
+        let (client, driver) = connecting.await.map_err(|_| {
+            Refusal::Failed(problem!("{}:{} did not answer in time", to.host, to.port))
+        })??;
+        Ok(Session { client, driver, limit })
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.client.is_closed()
+    }
+
+    /// Rows of one or more statements, every value as text.
+    pub async fn rows(&self, sql: &str) -> Result<Vec<SimpleQueryRow>, Problem> {
+        let messages = self.messages(sql).await?;
+        Ok(messages
+            .into_iter()
+            .filter_map(|message| match message {
+                SimpleQueryMessage::Row(row) => Some(row),
+                _ => None,
+            })
+            .collect())
+    }
+
+    /// The result of the last of these statements; `None`: it has none, as `CREATE TABLE`.
+    pub async fn table(&self, sql: &str) -> Result<Option<Table>, Problem> {
+        // Only a prepared statement tells the types. Several in one text cannot be prepared, and what is wrong with one
+        // is told when it runs.
+        let prepared = self.client.prepare(sql).await.ok();
+        let types = prepared.iter().flat_map(|statement| statement.columns());
+        let types: Vec<Type> = types.map(|column| column.type_().clone()).collect();
+        let mut open: Option<Table> = None;
+        let mut last = None;
+        for message in self.messages(sql).await? {
+            match message {
+                SimpleQueryMessage::RowDescription(columns) => {
+                    let names = columns.iter().map(|column| column.name().to_owned()).collect();
+                    open = Some(Table { names, types: types.clone(), rows: Vec::new() });
+                }
+                SimpleQueryMessage::Row(row) => {
+                    let cells = (0..row.len()).map(|at| row.get(at).map(str::to_owned)).collect();
+                    open.get_or_insert_default().rows.push(cells);
+                }
+                SimpleQueryMessage::CommandComplete(_) => last = open.take(),
+                _ => {}
+            }
+        }
+        Ok(last)
+    }
+
+    async fn messages(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Problem> {
+        let asking = self.client.simple_query(sql);
+        let messages = match self.limit {
+            None => asking.await,
+            Some(limit) => tokio::time::timeout(limit, asking)
+                .await
+                .map_err(|_| format!("PostgreSQL did not answer within {limit:?}"))?,
+        };
+        let messages = messages.map_err(|error| told(&error))?;
+        if let Some(column) = messages.iter().find_map(unreadable) {
+            return Err(problem!(
+                "`{column}` in PostgreSQL's answer is not UTF-8: it has a text from a database \
+                 with another encoding"
+            ));
+        }
+        Ok(messages)
+    }
+
+    /// The first column of the first row.
+    pub async fn value(&self, sql: &str) -> Result<Option<String>, Problem> {
+        let rows = self.rows(sql).await?;
+        Ok(rows.first().and_then(|row| row.get(0)).map(str::to_owned))
+    }
+
+    pub async fn run(&self, sql: &str) -> Result<(), Problem> {
+        self.rows(sql).await.map(|_| ())
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// Name of a column with a value that is not UTF-8. PostgreSQL does not convert names and statements that come from a
+/// database with another encoding, and the driver panics when it is asked for one.
+fn unreadable(message: &SimpleQueryMessage) -> Option<&str> {
+    let SimpleQueryMessage::Row(row) = message else { return None };
+    let mut columns = row.columns().iter().enumerate();
+    columns.find(|(at, _)| row.try_get(*at).is_err()).map(|(_, column)| column.name())
+}
+
+fn config(to: &Connection, application_name: &str) -> Config {
+    let mut config = Config::new();
+    config
+        .user(&to.user)
+        .dbname(if to.database.is_empty() { "postgres" } else { &to.database })
+        .application_name(application_name);
+    if let Some(password) = &to.password {
+        config.password(&password.0);
+    }
+    config
+}
+
+/// `text` as an SQL identifier.
+pub fn identifier(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+/// `text` as an SQL literal, whatever standard_conforming_strings says.
+pub fn literal(text: &str) -> String {
+    let quoted = text.replace('\'', "''");
+    if quoted.contains('\\') {
+        format!(" E'{}'", quoted.replace('\\', "\\\\"))
+    } else {
+        format!("'{quoted}'")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+    use tokio::net::TcpStream;
+
+    use super::*;
+    use crate::postgres::testing::{answering, fatal, listening};
+
+    /// Such a trigger that writes made every standby inaccessible: none of them could lead.
+    #[tokio::test]
+    async fn a_session_that_a_login_trigger_refuses_is_tried_without_it() {
+        for (code, tried) in [("25006", vec![false, true]), ("28P01", vec![false])] {
+            let (listener, to) = listening().await;
+            let asked = std::cell::RefCell::new(Vec::new());
+            let refuse = async {
+                while asked.borrow().len() < 9 {
+                    let (mut client, _) = listener.accept().await.expect("a client");
+                    let mut question = [0; 4096];
+                    let length = client.read(&mut question).await.expect("it asks");
+                    let text = String::from_utf8_lossy(&question[..length]).into_owned();
+                    asked.borrow_mut().push(text.contains(NO_EVENT_TRIGGERS));
+                    client.write_all(&fatal(code)).await.expect("it waits for that");
+                }
+            };
+            let refused = tokio::select! {
+                opened = Session::open(&to, "test") => opened.err().expect("it is refused"),
+                () = refuse => panic!("it does not stop asking"),
+            };
+            assert!(refused.is_denied());
+            assert_eq!(*asked.borrow(), tried, "{code}");
+        }
+    }
+
+    /// One that is frozen takes the connection, or did before.
+    #[tokio::test]
+    async fn a_server_that_does_not_answer_is_given_up() {
+        let (listener, to) = listening().await;
+        let freeze = async {
+            let (mut client, _) = listener.accept().await.expect("a client");
+            let length = client.read(&mut [0; 4096]).await.expect("it asks");
+            let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+            client.write_all(welcome).await.expect("it waits for that");
+            std::future::pending::<()>().await;
+            length
+        };
+        let opening = tokio::time::timeout(Duration::from_secs(30), Session::open(&to, "test"));
+        let opened = tokio::select! {
+            opened = opening => opened,
+            _ = freeze => panic!("it does not end"),
+        };
+        assert!(opened.is_ok_and(|opened| opened.is_err()));
+    }
+
+    /// A cluster that was being created was given up for one late login, and begun anew. Promise P7.
+    #[tokio::test]
+    async fn a_server_that_is_late_once_is_asked_again() {
+        let (listener, to) = listening().await;
+        let busy = answering(|_| vec![String::new()]).await;
+        let serves = async {
+            let _unanswered = listener.accept().await.expect("a client");
+            while let Ok((mut client, _)) = listener.accept().await {
+                let server = TcpStream::connect((busy.host.as_str(), busy.port)).await;
+                let mut server = server.expect("it listens");
+                copy_bidirectional(&mut client, &mut server).await.ok();
+            }
+        };
+        let opened = tokio::select! {
+            opened = Session::open_with_retries(&to, "test") => opened,
+            () = serves => panic!("it takes more clients"),
+        };
+        assert_eq!(opened.map(drop), Ok(()));
+    }
+
+    /// The daemon ended at each look, and `surus ctl query` as well. Source: dalibo/pg_activity#149.
+    #[tokio::test]
+    async fn an_answer_in_another_encoding_is_a_problem() {
+        let (listener, to) = listening().await;
+        let columns = b"T\0\0\0\x1a\0\x01x\0\0\0\0\0\0\0\0\0\0\x19\xff\xff\xff\xff\xff\xff\0\0";
+        let row = b"D\0\0\0\x0b\0\x01\0\0\0\x01\xfcC\0\0\0\x0dSELECT 1\0Z\0\0\0\x05I";
+        let answers = async {
+            let (mut client, _) = listener.accept().await.expect("a client");
+            let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+            for said in [welcome.to_vec(), [&columns[..], row].concat()] {
+                assert!(client.read(&mut [0; 4096]).await.expect("it asks") > 0);
+                client.write_all(&said).await.expect("it waits for that");
+            }
+            client
+        };
+        let asks = async {
+            let session = Session::open_for_user(&to, "test").await.expect("it is let in");
+            session.value("SELECT datname FROM pg_database").await
+        };
+        let (answer, _server) = tokio::join!(asks, answers);
+        assert!(answer.is_err_and(|problem| problem.to_string().contains("`x`")));
+    }
+
+    /// A busy server would be given up before its own limit, which may be longer, and a checkpoint be cut off.
+    #[tokio::test]
+    async fn a_statement_has_the_time_that_the_server_gives_it() {
+        let usual = answering(|_| vec![String::new()]).await;
+        let longer = Connection { statement_ms: Some(5_000), ..usual.clone() };
+        for (to, seconds) in [(&usual, 3), (&longer, 6)] {
+            let session = Session::open(to, "test").await.expect("it answers");
+            assert_eq!(session.limit, Some(Duration::from_secs(seconds)));
+        }
+        let patient = Session::open_patient(&longer, "test").await.expect("it answers");
+        assert_eq!(patient.limit, None);
+    }
+
+    /// It is there, and busy: as one that is starting it would be shown without a problem.
+    #[tokio::test]
+    async fn a_server_that_accepts_no_login_has_a_problem() {
+        let (_silent, to) = listening().await;
+        let opened = Session::open(&to, "test").await.map(drop);
+        assert!(matches!(opened, Err(Refusal::Failed(_))), "{opened:?}");
+    }
+
+    #[test]
+    fn quotes_what_would_end_a_quote() {
+        assert_eq!(identifier("a\"b"), "\"a\"\"b\"");
+        assert_eq!(literal("it's"), "'it''s'");
+        assert_eq!(literal("a\\'"), " E'a\\\\'''");
+    }
+}

@@ -1,0 +1,59 @@
+//! Limits that must leave room for what lies in the data directory: else PostgreSQL ends as soon as it has started.
+//!
+//! Source: what a start reads of slots (slot.c), prepared transactions (twophase.c) and subscriptions (origin.c).
+use crate::postgres::Server;
+use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::problem::Problem;
+
+/// How far each subscription has come: 16 bytes for each, between a word and a checksum of four.
+const ORIGINS: &str = "pg_logical/replorigin_checkpoint";
+
+impl Server {
+    /// The least values of these settings with which PostgreSQL of this version starts here. Blocks.
+    ///
+    /// # Errors
+    /// What lies here cannot be read.
+    pub fn least_limits(&self, version: Version) -> Result<[(&'static str, u64); 2], Problem> {
+        let slots = self.entries_kept("pg_replslot")?;
+        let origins = if version.has(Feature::LIMIT_OF_ORIGINS) { 0 } else { self.origins()? };
+        let prepared = self.entries_kept("pg_twophase")?;
+        Ok([("max_replication_slots", slots.max(origins)), ("max_prepared_transactions", prepared)])
+    }
+
+    /// Number of entries in this directory, without drafts (`.tmp`), which PostgreSQL removes at its start.
+    fn entries_kept(&self, dir: &str) -> Result<u64, Problem> {
+        let all = self.files().entries(&self.data_dir.join(dir))?;
+        Ok(all.iter().filter(|path| path.extension().is_none()).count() as u64)
+    }
+
+    fn origins(&self) -> Result<u64, Problem> {
+        let file = self.files().read_bytes(&self.data_dir.join(ORIGINS))?.unwrap_or_default();
+        Ok((file.len() as u64).saturating_sub(8) / 16)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn everything_that_a_start_reads_has_room() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let least = |major: u32| {
+            let limits = server.least_limits(Version::major_release(major)).expect("it is read");
+            limits.map(|(_, least)| least)
+        };
+        assert_eq!(least(17), [0, 0]);
+        for place in ["pg_replslot/n2", "pg_replslot/n3", "pg_replslot/n4.tmp", "pg_logical"] {
+            fs::create_dir_all(server.data_dir.join(place)).expect("mkdir");
+        }
+        fs::create_dir(server.data_dir.join("pg_twophase")).expect("mkdir");
+        fs::write(server.data_dir.join("pg_twophase/000002E5"), "").expect("written");
+        assert_eq!(least(17), [2, 1]);
+        fs::write(server.data_dir.join(ORIGINS), [0_u8; 8 + 3 * 16]).expect("written");
+        assert_eq!([17, 18].map(least), [[3, 1], [2, 1]], "18 has a limit for subscriptions");
+    }
+}

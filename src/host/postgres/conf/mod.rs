@@ -1,0 +1,7 @@
+//! Writes and validates PostgreSQL's configuration files.
+pub mod files;
+pub(crate) mod min_limits;
+pub(crate) mod preload_libraries;
+pub(crate) mod prerequisites;
+pub(crate) mod saved_restore_command;
+pub mod validate;

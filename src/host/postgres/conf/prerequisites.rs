@@ -1,0 +1,244 @@
+//! What PostgreSQL needs of this machine when it starts, and does not look for while it only reads its settings: the
+//! files of its certificate, places for its log and its sockets, memory, and an io_uring.
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::os::io_uring;
+use crate::postgres::Server;
+use crate::postgres::datadir::tls_files::inside;
+use surus_pure::config::scalar::{parse_bool, parse_int};
+use surus_pure::postgres::settings::{Parameters, directories};
+
+/// Files that a server with `ssl` reads. It does not start without one that is named.
+const TLS_FILES: [&str; 4] = ["ssl_cert_file", KEY, "ssl_ca_file", "ssl_crl_file"];
+const KEY: &str = "ssl_key_file";
+const SOCKETS: &str = "unix_socket_directories";
+/// `shared_buffers` counts in blocks of this size where no unit is written.
+const BLOCK_KB: i64 = 8;
+/// The number of huge pages that the kernel makes when they are asked for.
+const FURTHER_PAGES: &str = "/proc/sys/vm/nr_overcommit_hugepages";
+
+impl Server {
+    /// The first changed setting with which PostgreSQL would not start again on this machine, and what is missing;
+    /// `None` also where that cannot be told.
+    pub async fn unmet_need(&self, changed: &Parameters) -> Option<(&'static str, String)> {
+        if let Some(unfit) = self.unfit_tls_file(changed).await {
+            return Some(unfit);
+        }
+        let log = self.closed_log_directory(changed).await.map(|dir| ("log_directory", dir));
+        let closed = match log {
+            None => self.closed_socket_directory(changed).await.map(|dir| (SOCKETS, dir)),
+            log => log,
+        };
+        if let Some((name, dir)) = closed {
+            let lacks = format!("PostgreSQL's account may not write to {}", dir.display());
+            return Some((name, lacks));
+        }
+        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let (name, lacks) =
+            if given(changed, "shared_buffers").is_some_and(|size| is_too_much(size, &memory)) {
+                ("shared_buffers", "this machine has less memory than that")
+            } else if self.lacks_huge_pages(changed, &memory).await {
+                ("huge_pages", "this machine has none (vm.nr_hugepages)")
+            } else if self.lacks_io_uring(changed).await {
+                ("io_method", "this machine or its container refuses io_uring")
+            } else {
+                return None;
+            };
+        Some((name, lacks.to_owned()))
+    }
+
+    /// The directory of PostgreSQL's own log, where it could not begin one: a running server keeps the one that it has.
+    async fn closed_log_directory(&self, changed: &Parameters) -> Option<PathBuf> {
+        let is_about_log = |name: &&str| given(changed, name).is_some();
+        if !["log_directory", "logging_collector"].iter().any(is_about_log) {
+            return None;
+        }
+        if !is_on(&self.changed_setting(changed, "logging_collector").await?) {
+            return None;
+        }
+        let dir = self.data_dir.join(self.changed_setting(changed, "log_directory").await?);
+        self.takes_no_files(&dir).await.then_some(dir)
+    }
+
+    /// The first directory in which it could make no socket: a running server keeps those that it has.
+    async fn closed_socket_directory(&self, changed: &Parameters) -> Option<PathBuf> {
+        for dir in directories(given(changed, SOCKETS)?) {
+            if self.takes_no_files(dir).await {
+                return Some(dir.to_owned());
+            }
+        }
+        None
+    }
+
+    async fn takes_no_files(&self, dir: &Path) -> bool {
+        let mut above = dir.ancestors();
+        let Some(there) = above.find(|dir| self.files().is_there(dir) != Ok(false)) else {
+            return false;
+        };
+        // A missing one is made at the start, by root if the daemon is.
+        let is_made = there != dir && self.run_as.is_some();
+        !is_made && (self.refuses(there, "-w").await || self.refuses(there, "-x").await)
+    }
+
+    async fn refuses(&self, path: &Path, flag: &str) -> bool {
+        self.allows(path, flag).await == Some(false)
+    }
+
+    async fn lacks_huge_pages(&self, changed: &Parameters, meminfo: &str) -> bool {
+        let further = fs::read_to_string(FURTHER_PAGES).unwrap_or_default();
+        let wants = given(changed, "huge_pages").is_some_and(is_on);
+        if !wants || !has_no_huge_pages(meminfo, &further) {
+            return false;
+        }
+        // /proc/meminfo counts those of the usual size alone.
+        let size = self.changed_setting(changed, "huge_page_size").await;
+        size.as_deref() == Some("0")
+    }
+
+    async fn lacks_io_uring(&self, changed: &Parameters) -> bool {
+        let method = given(changed, "io_method").unwrap_or_default();
+        method.eq_ignore_ascii_case("io_uring") && io_uring::is_refused(self.run_as.as_ref()).await
+    }
+
+    /// The first file of the certificate with which PostgreSQL does not start, and the reason.
+    async fn unfit_tls_file(&self, changed: &Parameters) -> Option<(&'static str, String)> {
+        let is_about_tls = |name: &&str| given(changed, name).is_some();
+        if !TLS_FILES.iter().chain(&["ssl"]).any(is_about_tls) {
+            return None;
+        }
+        if !is_on(&self.changed_setting(changed, "ssl").await?) {
+            return None;
+        }
+        for name in TLS_FILES {
+            let named = self.changed_setting(changed, name).await.unwrap_or_default();
+            if named.is_empty() {
+                continue;
+            }
+            let path = self.data_dir.join(&named);
+            let shown = path.display();
+            if self.files().is_there(&path) == Ok(false) {
+                return Some((name, format!("there is no file {shown}")));
+            }
+            if self.refuses(&path, "-r").await {
+                return Some((name, format!("PostgreSQL's account may not read {shown}")));
+            }
+            // At a start the mode of one in the data directory is mended.
+            if name == KEY && inside(&self.data_dir, &named).is_none() && self.is_open_key(&path) {
+                return Some((name, format!("{shown} is not its account's alone (mode 0600)")));
+            }
+        }
+        None
+    }
+
+    /// True for a key that PostgreSQL refuses for its owner or its mode.
+    fn is_open_key(&self, path: &Path) -> bool {
+        let own = self.run_as.as_ref().map(|account| account.uid);
+        let own = own.unwrap_or_else(|| rustix::process::geteuid().as_raw());
+        let meta = self.files().at(path, || fs::metadata(path));
+        meta.is_ok_and(|meta| refuses_key(meta.uid(), meta.mode(), own))
+    }
+
+    /// The value that a setting has with these changes; `None`: PostgreSQL does not tell.
+    async fn changed_setting(&self, changed: &Parameters, name: &str) -> Option<String> {
+        match given(changed, name) {
+            Some(value) => Some(value.to_owned()),
+            None => self.configured(name).await.ok(),
+        }
+    }
+}
+
+fn given<'a>(changed: &'a Parameters, wanted: &str) -> Option<&'a str> {
+    let named = changed.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+    named.map(|(_, value)| value.as_str())
+}
+
+fn is_on(value: &str) -> bool {
+    parse_bool(&Value::from(value)) == Some(true)
+}
+
+/// True where PostgreSQL, which runs as `own`, takes no key of this owner and mode. One of root's may be its group's to
+/// read. Source: the manual, "Secure TCP/IP Connections with SSL".
+fn refuses_key(owner: u32, mode: u32, own: u32) -> bool {
+    match owner {
+        _ if owner == own => mode & 0o077 != 0,
+        0 => mode & 0o037 != 0,
+        _ => true,
+    }
+}
+
+/// A figure of /proc/meminfo; those of memory are in kB.
+fn figure(meminfo: &str, name: &str) -> Option<i64> {
+    let mut lines = meminfo.lines().filter_map(|line| line.split_once(':'));
+    let (_, text) = lines.find(|(other, _)| *other == name)?;
+    text.trim().trim_end_matches(" kB").parse().ok()
+}
+
+/// True where the kernel has set no huge pages aside, and makes no further ones when they are asked for.
+fn has_no_huge_pages(meminfo: &str, further: &str) -> bool {
+    figure(meminfo, "HugePages_Total") == Some(0) && further.trim() == "0"
+}
+
+/// True where the kernel refuses that much shared memory, by the text of /proc/meminfo: it is more than all memory and
+/// swap together.
+pub(crate) fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
+    let size = Value::from(shared_buffers);
+    let blocks = parse_int(&size, None).map(|blocks| blocks.saturating_mul(BLOCK_KB));
+    let wanted_kb = blocks.or_else(|| parse_int(&size, Some("kB")));
+    let swap_kb = figure(meminfo, "SwapTotal").unwrap_or(0);
+    let all_kb = figure(meminfo, "MemTotal").map(|memory| memory + swap_kb);
+    wanted_kb.zip(all_kb).is_some_and(|(wanted, all)| wanted > all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A change of `log_directory` was refused then, as if PostgreSQL's account might not write there.
+    #[tokio::test]
+    async fn nothing_is_refused_where_nothing_can_be_asked() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        // No program can be started with such a word.
+        let place = dir.path().join("log\0");
+        assert_eq!(server.allows(&place, "-w").await, None);
+        assert!(!server.takes_no_files(&place).await);
+    }
+
+    #[test]
+    fn more_than_all_memory_is_too_much() {
+        let meminfo = "MemTotal:    1000 kB\nMemFree:    5 kB\nSwapTotal:    24 kB\n";
+        for (size, expected) in
+            [("1MB", false), ("1025kB", true), ("128", false), ("129", true), ("odd", false)]
+        {
+            assert_eq!(is_too_much(size, meminfo), expected, "{size}");
+        }
+        assert!(!is_too_much("9TB", ""), "it is not known");
+    }
+
+    /// With Debian's own key, which is root's and a group's, PostgreSQL starts.
+    #[test]
+    fn a_key_is_its_owners_or_roots() {
+        for (owner, mode, expected) in [
+            (5, 0o100600, false),
+            (5, 0o100640, true),
+            (0, 0o100640, false),
+            (0, 0o100644, true),
+            (7, 0o100600, true),
+        ] {
+            assert_eq!(refuses_key(owner, mode, 5), expected, "{owner} {mode:o}");
+        }
+    }
+
+    #[test]
+    fn huge_pages_are_there_or_can_be_made() {
+        let none = |total: u8, further| {
+            has_no_huge_pages(&format!("HugePages_Total:      {total}\n"), further)
+        };
+        assert!(none(0, "0\n") && !none(0, "64\n") && !none(8, "0\n"));
+        assert!(!has_no_huge_pages("", "0"), "it is not known");
+    }
+}

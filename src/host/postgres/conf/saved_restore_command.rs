@@ -1,0 +1,69 @@
+//! The restore_command that a replica method's tool wrote, kept where the method's section asks for
+//! it.
+//!
+//! It does not stay in postgresql.auto.conf, where it would win over our own files for ever, but
+//! lies beside the data directory and is written into every standby's settings that name none.
+use std::path::PathBuf;
+
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
+
+const NAME: &str = "restore_command";
+
+impl Server {
+    /// Text of postgresql.auto.conf, where ALTER SYSTEM and backup tools write; empty where there is none.
+    pub async fn auto_conf(&self) -> Result<String, Problem> {
+        let server = self.clone();
+        let read = move || server.files().read(&server.data_dir.join("postgresql.auto.conf"));
+        Ok(blocking(read).await??.unwrap_or_default())
+    }
+
+    /// The restore_command that the tool left in postgresql.auto.conf; `None`: none.
+    pub async fn restore_command_of_tool(&self) -> Result<Option<String>, Problem> {
+        Ok(setting_in(&self.auto_conf().await?, NAME).filter(|command| !command.is_empty()))
+    }
+
+    /// Keeps the command for as long as this copy exists; `None` forgets that of an earlier copy.
+    pub async fn keep_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
+        let (server, path) = (self.clone(), self.kept());
+        blocking(move || match command {
+            Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
+            None => server.files().remove(&path),
+        })
+        .await?
+    }
+
+    /// The kept command. Blocks for the time of reading a small file.
+    ///
+    /// # Errors
+    /// It cannot be read: without it a standby may miss WAL that only the archive has.
+    pub fn kept_restore_command(&self) -> Result<Option<String>, Problem> {
+        self.files().read(&self.kept())
+    }
+
+    fn kept(&self) -> PathBuf {
+        self.state_dir.join(NAME)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_command_of_a_tool_is_kept_until_the_next_copy() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        assert_eq!(server.restore_command_of_tool().await, Ok(None));
+        let written = "restore_command = 'fetch %f'\n";
+        std::fs::write(server.data_dir.join("postgresql.auto.conf"), written).expect("written");
+        let found = server.restore_command_of_tool().await.expect("it can be read");
+        assert_eq!(found.as_deref(), Some("fetch %f"));
+        assert_eq!(server.keep_restore_command(found.clone()).await, Ok(()));
+        assert_eq!(server.kept_restore_command(), Ok(found));
+        assert_eq!(server.keep_restore_command(None).await, Ok(()));
+        assert_eq!(server.kept_restore_command(), Ok(None));
+    }
+}

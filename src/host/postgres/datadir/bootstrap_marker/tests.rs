@@ -1,0 +1,103 @@
+use super::*;
+use crate::postgres::testing::{answering, comes_early, with_programs};
+
+#[test]
+fn a_mark_says_how_far_which_method_came() {
+    let method = CustomMethod { name: "my restore".into(), ..CustomMethod::default() };
+    let bootstrap_marker = BootstrapMarker::of_method(&method).at(Phase::Recovering);
+    let read = BootstrapMarker::parse(&bootstrap_marker.text()).expect("it was written");
+    assert_eq!(read, bootstrap_marker);
+    assert!(read.is_worth_keeping() && read.is_of(&BootstrapMarker::of_method(&method)));
+    assert!(!BootstrapMarker::of_method(&method).is_worth_keeping(), "it was interrupted");
+    let other = CustomMethod { command: "x".into(), ..method };
+    assert!(!read.is_of(&BootstrapMarker::of_method(&other)), "another command is another restore");
+    assert!(!BootstrapMarker::of_initdb().at(Phase::Scripted).is_worth_keeping());
+    assert_eq!(BootstrapMarker::parse("rewind"), None);
+    assert_eq!(BootstrapMarker::parse("bootstrap"), None);
+}
+
+#[tokio::test]
+async fn the_log_begins_anew_where_there_is_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    assert_eq!(server.put_log_away().await, Ok(()), "nothing to put away");
+    fs::write(server.log_path(), "of before").expect("written");
+    assert_eq!(server.put_log_away().await, Ok(()));
+    assert!(!server.log_path().exists());
+    let older = dir.path().join("postgresql.log.1");
+    fs::remove_file(&older).and_then(|()| fs::create_dir(&older)).expect("it was put there");
+    fs::write(server.log_path(), "of before").expect("written");
+    assert!(server.put_log_away().await.is_err(), "a directory is in the way");
+}
+
+#[tokio::test]
+async fn a_restored_cluster_gets_its_files_and_no_order_of_the_original() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let at = |name: &str| server.data_dir.join(name);
+    for name in ["pg_hba.conf.backup", "promote", "trigger"] {
+        fs::write(at(name), "rules").expect("written");
+    }
+    let original = "include_dir = 'conf.d'\nport = 1\n";
+    fs::write(at("postgresql.base.conf.backup"), original).expect("written");
+    assert_eq!(server.complete_restored(vec![String::from("trigger")]).await, Ok(()));
+    let base = fs::read_to_string(at("postgresql.base.conf")).expect("it is back");
+    assert_eq!(base, "port = 1\n", "PostgreSQL would not start without that directory");
+    assert_eq!(fs::read_to_string(at("pg_hba.conf")).expect("it is back"), "rules");
+    assert!(!at("promote").exists() && !at("trigger").exists());
+    let maps = || fs::read_to_string(at("pg_ident.conf")).expect("it is there");
+    assert_eq!(maps(), "");
+    fs::write(at("pg_ident.conf"), "a map").expect("written");
+    assert_eq!(server.complete_restored(Vec::new()).await, Ok(()));
+    assert_eq!(maps(), "a map");
+}
+
+#[tokio::test]
+async fn files_of_a_restored_cluster_are_written_in_their_turn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (ident, hba) = (server.data_dir.join("pg_ident.conf"), trusting_hba(&server.data_dir));
+    let completes = server.complete_restored(Vec::new());
+    assert_eq!(comes_early(&server, &ident, completes).await, (false, Ok(())));
+    let writes = server.write_trusting_hba("rules".into());
+    let written = Ok(hba.display().to_string());
+    assert_eq!(comes_early(&server, &hba, writes).await, (false, written));
+    assert!(ident.exists() && hba.exists());
+}
+
+#[tokio::test]
+async fn a_creation_goes_on_and_never_back_until_it_is_sealed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let method = CustomMethod { name: "pitr".into(), ..CustomMethod::default() };
+    let (begun, other) = (BootstrapMarker::of_method(&method), BootstrapMarker::of_initdb());
+    let (restored, scripted) = (begun.at(Phase::Restored), begun.at(Phase::Scripted));
+    for (marker, known) in [
+        (&restored, &restored),
+        (&begun, &restored),
+        (&scripted, &scripted),
+        (&restored, &scripted),
+        (&other, &other),
+    ] {
+        server.mark_bootstrap(marker).await.expect("marked");
+        assert_eq!(server.bootstrap_marker(), Ok(Some(known.clone())));
+    }
+    let hba = server.write_trusting_hba("rules".into()).await.expect("written");
+    assert_eq!(Path::new(&hba), trusting_hba(&server.data_dir));
+    assert_eq!(fs::read_to_string(&hba).expect("it is there"), "rules");
+    server.seal().await.expect("sealed");
+    assert_eq!((server.bootstrap_marker(), Path::new(&hba).exists()), (Ok(None), false));
+}
+
+#[tokio::test]
+async fn session_under_trust_rules_drops_channel_binding_and_password() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut server = with_programs(dir.path(), &[]);
+    server.connection = answering(|_| vec![String::new()]).await;
+    server.connection.options.push(("channel_binding".into(), "require".into()));
+    server.connection.password = Some(surus_pure::config::Secret("secret".into()));
+    assert!(server.session("test").await.is_err());
+    let restoring = server.under_trusting_hba();
+    assert!(restoring.connection.password.is_none());
+    assert!(restoring.session("test").await.is_ok());
+}

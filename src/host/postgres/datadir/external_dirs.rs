@@ -1,0 +1,146 @@
+//! Files of a cluster outside its data directory: the target of pg_wal, and tablespaces.
+//!
+//! Only names that PostgreSQL itself makes count as ours; whatever else lies there is left alone.
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::os::fs::Files;
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Name of the file in pg_wal by which the disk is tried.
+pub const DISK_PROBE: &str = "surus.disk";
+
+/// A symbolic link out of the data directory, and the entries of its target that belong to this
+/// cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outside {
+    /// Path of the symbolic link, below the data directory.
+    pub link: PathBuf,
+    /// The directory that the link names, canonical.
+    pub target: PathBuf,
+    /// The entries of `target` that are this cluster's.
+    pub ours: Vec<PathBuf>,
+    /// True for pg_wal, false for a tablespace.
+    pub wal: bool,
+}
+
+/// All links of a data directory whose targets exist. `catalog_version` comes from pg_control;
+/// without it the tablespace directories of this major version count. Blocks.
+pub fn outside(
+    files: Files<'_>,
+    data_dir: &Path,
+    catalog_version: Option<&str>,
+) -> Result<Vec<Outside>, Problem> {
+    let mut found = Vec::new();
+    let link = data_dir.join("pg_wal");
+    if let Some(target) = linked(files, &link)? {
+        let ours = entries_where(files, &target, is_wal_name)?;
+        found.push(Outside { link, target, ours, wal: true });
+    }
+    let major = files.read(&data_dir.join("PG_VERSION"))?.unwrap_or_default();
+    let prefix = format!("PG_{}_{}", major.trim(), catalog_version.unwrap_or_default());
+    let is_version_dir = |name: &str| match catalog_version {
+        Some(_) => name == prefix,
+        None => name.strip_prefix(&prefix).is_some_and(all_digits),
+    };
+    for link in entries_where(files, &data_dir.join("pg_tblspc"), all_digits)? {
+        if let Some(target) = linked(files, &link)? {
+            let ours = entries_where(files, &target, is_version_dir)?;
+            found.push(Outside { link, target, ours, wal: false });
+        }
+    }
+    Ok(found)
+}
+
+/// The WAL in a directory, and what PostgreSQL keeps beside it. Blocks.
+pub fn wal_in(files: Files<'_>, dir: &Path) -> Result<Vec<PathBuf>, Problem> {
+    entries_where(files, dir, is_wal_name)
+}
+
+/// True for the name of a cluster's directory in a tablespace: `PG_15_202209061`.
+pub fn is_in_tablespace(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let numbers = name.strip_prefix("PG_").and_then(|numbers| numbers.split_once('_'));
+    numbers.is_some_and(|(major, catalog)| all_digits(major) && all_digits(catalog))
+}
+
+/// The directory that a link names; `None` where there is no link, or nothing behind it.
+fn linked(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
+    let target = files.at(link, || {
+        let is_link = fs::symlink_metadata(link)?.is_symlink();
+        let target = fs::canonicalize(link)?;
+        Ok(Some(target).filter(|target| is_link && target.is_dir()))
+    });
+    match target {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        target => target.context(format_args!("could not look behind {}", link.display())),
+    }
+}
+
+fn entries_where(
+    files: Files<'_>,
+    dir: &Path,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<PathBuf>, Problem> {
+    let all = files.entries(dir)?;
+    let name = |path: &PathBuf| path.file_name().map(|n| n.to_string_lossy().into_owned());
+    Ok(all.into_iter().filter(|path| name(path).is_some_and(|name| wanted(&name))).collect())
+}
+
+fn all_digits(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// True for the names in pg_wal: of WAL, of PostgreSQL's directories and drafts, and of our probe.
+fn is_wal_name(name: &str) -> bool {
+    const OTHERS: [&str; 5] =
+        ["archive_status", "summaries", "RECOVERYXLOG", "RECOVERYHISTORY", DISK_PROBE];
+    OTHERS.contains(&name) || name.starts_with("xlogtemp.") || wal::is_file_name(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn knows_the_names_of_wal() {
+        for name in [
+            "000000010000000000000002",
+            "00000002.history",
+            "000000010000000000000003.partial",
+            "000000010000000000000002.00000028.backup",
+            "archive_status",
+            "RECOVERYXLOG",
+            "surus.disk",
+        ] {
+            assert!(is_wal_name(name), "{name}");
+        }
+        for name in ["000000010000000000000002.gz", "notes.txt", "0000000", "PG_VERSION"] {
+            assert!(!is_wal_name(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_tablespace_of_another_version_is_not_ours() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (data, space) = (dir.path().join("data"), dir.path().join("space"));
+        fs::create_dir_all(data.join("pg_tblspc")).expect("mkdir");
+        fs::write(data.join("PG_VERSION"), "15\n").expect("write");
+        for name in ["PG_15_202209061", "PG_14_202107181", "PG_15_", "PG_15_mine", "mine"] {
+            fs::create_dir_all(space.join(name)).expect("mkdir");
+        }
+        std::os::unix::fs::symlink(&space, data.join("pg_tblspc/16400")).expect("symlink");
+        for catalog in [Some("202209061"), None] {
+            let found = outside(Files::of(None), &data, catalog).expect("readable");
+            assert_eq!(found.len(), 1);
+            assert_eq!(found[0].ours.len(), 1);
+            assert!(found[0].ours[0].ends_with("PG_15_202209061"));
+            fs::create_dir_all(data.join("pg_wal")).expect("it is no link then, and not outside");
+        }
+        let (endless, files) = (data.join("pg_tblspc/7"), Files::of(None));
+        std::os::unix::fs::symlink(&endless, &endless).expect("symlink");
+        assert!(outside(files, &data, None).is_err(), "nobody knows what lies behind it");
+    }
+}

@@ -1,0 +1,190 @@
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::process::Command;
+
+use super::*;
+use crate::os::account::Account;
+use crate::os::procfs::beside;
+use crate::postgres::datadir::external_dirs::outside;
+use crate::postgres::datadir::inspect::COPIED;
+use crate::postgres::testing::Process;
+
+/// Puts an empty file into the data directory, and makes the directories above it.
+fn put(server: &Server, name: &str) {
+    let path = server.data_dir.join(name);
+    fs::create_dir_all(path.parent().expect("it has one")).expect("mkdir");
+    fs::write(path, "").expect("written");
+}
+
+/// The server as the next life of the daemon has it.
+fn next_life(server: &Server) -> Server {
+    Server { held: Default::default(), ..server.clone() }
+}
+
+/// They were removed as leftovers of the work that was begun before. Promise P4.
+#[test]
+fn other_data_in_the_place_of_unfinished_ones_are_known() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let is_other = || next_life(&server).holds_other_data().expect("it reads");
+    server.mark_unfinished("basebackup").expect("marked");
+    put(&server, "backup_label");
+    assert!(!is_other(), "half a copy has no control file");
+    put(&server, "global/pg_control");
+    assert!(is_other(), "a backup was restored");
+    assert_eq!(server.holds_other_data(), Ok(false), "this life has begun the copy");
+    put(&server, "backup_manifest.tmp");
+    assert!(!is_other(), "pg_basebackup ended with the daemon, and some WAL is missing");
+    fs::remove_file(server.data_dir.join("backup_manifest.tmp")).expect("it is there");
+    put(&server, "backup_manifest");
+    assert!(!is_other(), "pg_basebackup went on without the daemon");
+    put(&server, "postmaster.opts");
+    assert!(is_other(), "a server has run here");
+    server.mark_unfinished(COPIED).expect("marked");
+    assert!(!is_other(), "the mark is about this very copy");
+    put(&server, "global/new");
+    let [new, control] = ["global/new", "global/pg_control"].map(|name| server.data_dir.join(name));
+    fs::rename(new, control).expect("replaced");
+    assert!(is_other());
+}
+
+/// No descriptor was free for the mark of a move, and the next attempt removed them as its own leftovers. Promise P4.
+#[test]
+fn a_mark_that_cannot_be_written_makes_no_data_ours() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // The name of its mark is as long as any may be, and so that of the mark's draft is too long.
+    let data_dir = dir.path().join("d".repeat(255 - ".surus-incomplete".len()));
+    let server = Server { data_dir, ..Server::example(dir.path()) };
+    put(&server, "global/pg_control");
+    put(&server, "postmaster.opts");
+    fs::write(beside(&server.data_dir, ".surus-incomplete"), "basebackup\n").expect("written");
+    assert_eq!(server.holds_other_data(), Ok(true));
+    server.mark_unfinished("move-aside unknown /data").expect_err("its draft has no name");
+    assert_eq!(server.holds_other_data(), Ok(true));
+}
+
+/// They would be removed as what an interrupted copy had left. Promise P4.
+#[test]
+fn data_that_cannot_be_looked_at_are_no_leftovers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    server.mark_unfinished("basebackup").expect("marked");
+    put(&server, "global/1262");
+    let control = server.data_dir.join("global/pg_control");
+    symlink(&control, &control).expect("a link that cannot be followed");
+    assert!(next_life(&server).holds_other_data().is_err());
+    assert!(server.mark_unfinished("copy").is_err(), "it would be about no data");
+}
+
+/// An empty cluster was created in their place. Promise P4.
+#[test]
+fn an_interrupted_initdb_has_no_claim_to_other_data() {
+    for (file, is_void) in [("postgresql.conf", false), ("backup_label", true)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished(&BootstrapMarker::of_initdb().text()).expect("marked");
+        put(&server, "global/pg_control");
+        put(&server, file);
+        assert_eq!(next_life(&server).forget_initdb(), Ok(is_void), "{file}");
+        assert_eq!(server.unfinished().expect("it reads").is_none(), is_void, "{file}");
+    }
+}
+
+/// Removed or moved with the data above it, another cluster has lost its own. Promise P4.
+#[tokio::test]
+async fn a_cluster_below_the_data_directory_is_not_taken_along() {
+    for place in ["second", "15/main"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        put(&server, "PG_VERSION");
+        put(&server, &format!("{place}/global/pg_control"));
+        let moved = server.move_aside("failed").await.map(drop);
+        for done in [moved, server.clear_data_directory().await] {
+            let refused = done.expect_err("there is another one");
+            assert!(refused.says("move it elsewhere"), "{refused}");
+        }
+    }
+}
+
+#[test]
+fn a_disk_below_the_data_directory_is_not_emptied() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    for (name, is_others) in [("log", false), ("backups", true)] {
+        put(&server, &format!("{name}/of/people"));
+        assert_eq!(server.refuse_others_inside(), Ok(()));
+        let place = server.data_dir.join(name);
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&place).output();
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            return eprintln!("SKIPPED: no right to mount");
+        }
+        let refused = server.refuse_others_inside();
+        Command::new("umount").arg("-l").arg(&place).status().expect("it runs");
+        assert_eq!(refused.is_err(), is_others, "{name}");
+    }
+}
+
+/// A data directory that was copied file by file leads to the WAL of the other, which was moved away under its server.
+/// Promise P4.
+#[tokio::test]
+async fn the_wal_of_another_cluster_is_not_taken_along() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [server, other] = ["one", "two"].map(|name| Server::example(&dir.path().join(name)));
+    let wal = dir.path().join("wal");
+    let segment = wal.join("000000010000000000000001");
+    fs::create_dir(&wal).and_then(|()| fs::write(&segment, "")).expect("written");
+    for server in [&server, &other] {
+        put(server, "PG_VERSION");
+        let link = server.data_dir.join("pg_wal");
+        fs::remove_dir_all(&link).and_then(|()| symlink(&wal, &link)).expect("a link");
+    }
+    let running = Process::start(&other, "postgres", "");
+    let moved = server.move_aside("failed").await.expect_err("a server writes there");
+    assert!(moved.says("belongs to the cluster in"), "{moved}");
+    drop(running);
+    fs::rename(&other.data_dir, dir.path().join("one/old")).expect("renamed");
+    server.clear_data_directory().await.expect_err("it is stopped, and lies beside");
+    assert!(segment.exists());
+    fs::remove_file(dir.path().join("one/old/pg_wal")).expect("unlinked");
+    server.clear_data_directory().await.expect("no other cluster uses the WAL");
+    assert!(!segment.exists());
+}
+
+/// No restore that had a link was ever done there, and no half of a copy removed.
+#[test]
+fn a_directory_above_that_cannot_be_listed_is_in_order() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let is_root = rustix::process::geteuid().is_root();
+    let run_as = Account::by_name("nobody").ok().filter(|_| is_root);
+    run_as.iter().for_each(|account| account.own(dir.path()).expect("chown"));
+    let server = Server { run_as, ..Server::example(dir.path()) };
+    let (link, wal) = (server.data_dir.join("pg_wal"), dir.path().join("wal"));
+    fs::create_dir(&wal).and_then(|()| fs::remove_dir_all(&link)).expect("made");
+    symlink(&wal, &link).expect("a link");
+    let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
+    change(0o311).expect("chmod");
+    let links = outside(server.files(), &server.data_dir, None).expect("it reads");
+    let refused = server.refuse_shared(&links);
+    change(0o700).expect("chmod");
+    assert_eq!((links.len(), refused), (1, Ok(())));
+}
+
+/// After an upgrade the old cluster lies beside the new one, and has its files in the same tablespaces: no copy of the
+/// new one was taken.
+#[test]
+fn clusters_of_two_versions_may_have_one_tablespace() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let old = Server { data_dir: dir.path().join("old"), ..server.clone() };
+    let space = dir.path().join("space");
+    for (server, major) in [(&server, 16), (&old, 15)] {
+        put(server, "pg_tblspc/no_link");
+        symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
+        fs::write(server.data_dir.join("PG_VERSION"), format!("{major}\n")).expect("written");
+        fs::create_dir_all(space.join(format!("PG_{major}_202209061"))).expect("mkdir");
+    }
+    let links = outside(server.files(), &server.data_dir, None).expect("it reads");
+    assert_eq!(server.refuse_shared(&links), Ok(()));
+    fs::write(old.data_dir.join("PG_VERSION"), "16\n").expect("written");
+    assert!(server.refuse_shared(&links).is_err(), "it is a copy with the other's links");
+}

@@ -1,0 +1,273 @@
+//! Free space for a copy or a rewind, checked before anything is changed: one that finds the disk
+//! full half-way leaves less than there was.
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{statfs, statvfs};
+
+use super::move_aside::inside;
+use super::size::bytes_in;
+use crate::os::procfs::blocking;
+use crate::postgres::client::session::Session;
+use crate::postgres::{Connection, Server};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// Free bytes required besides a copy's own size, or alone where that is unknown: WAL is written
+/// while a copy or a rewind runs.
+const ROOM_MIN: u64 = 64 * MB;
+const MB: u64 = 1024 * 1024;
+/// Limit for the source to answer with its size, for which it reads that of every file.
+const SIZE_MAX: Duration = Duration::from_secs(15);
+/// Magic numbers of ZFS, btrfs and bcachefs: they may compress, so that the size of files says
+/// little.
+const COMPRESSING: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
+/// Suffixes under which a data directory is moved aside.
+const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap", "unknown"];
+/// Size of the default tablespaces only: others may lie on other disks.
+const SIZE: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
+    FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
+
+/// A directory that was moved aside and is still there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kept {
+    /// Path of the directory.
+    pub path: PathBuf,
+    /// Size of its files in bytes; unreadable ones count as 0.
+    pub bytes: u64,
+}
+
+impl Server {
+    /// Refuses when the data directory's disk has no room for `size` more bytes (`None`: unknown,
+    /// only the minimum is required). `replaced`: the present content is removed first and counts
+    /// as free.
+    ///
+    /// # Errors
+    /// The free and the required size, and the directories that were moved aside and may be
+    /// removed. A disk that cannot be read is no reason to refuse.
+    pub async fn has_room(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
+        let server = self.clone();
+        blocking(move || server.look_for_room(size, replaced)).await?
+    }
+
+    fn look_for_room(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
+        let (free, compresses) = match self.free() {
+            Ok(found) => found,
+            Err(error) => {
+                let dir = self.data_dir.display();
+                tracing::warn!("could not ask how much room there is for {dir}: {error}");
+                return Ok(());
+            }
+        };
+        let needed = ROOM_MIN.saturating_add(size.filter(|_| !compresses).unwrap_or(0));
+        if free >= needed {
+            return Ok(());
+        }
+        let kept = self.set_aside_here();
+        let room = free.saturating_add(if replaced { self.goes(&kept) } else { 0 });
+        match room >= needed {
+            true => Ok(()),
+            false => Err(no_room(&self.data_dir, room, needed, &kept)),
+        }
+    }
+
+    /// Refuses when the disk of the directory `dir` has no room for `size` more bytes. Where it is not
+    /// the data's own, a tenth stays free: others live there.
+    pub(crate) fn has_room_beside(
+        &self,
+        dir: &Path,
+        size: u64,
+        is_own: bool,
+    ) -> Result<(), Problem> {
+        let room = self.files().at(dir, || Ok(statvfs(dir)?));
+        let room = room.context(format_args!("could not see the room in {}", dir.display()))?;
+        let others = if is_own { 0 } else { room.f_blocks / 10 };
+        let free = room.f_bavail.saturating_sub(others).saturating_mul(room.f_frsize);
+        let needed = size.saturating_add(ROOM_MIN);
+        match free >= needed {
+            true => Ok(()),
+            false => Err(no_room(dir, free, needed, &self.set_aside_here())),
+        }
+    }
+
+    /// Bytes that are freed with the data directory, without those set aside inside it.
+    fn goes(&self, kept: &[Kept]) -> u64 {
+        let inside = kept.iter().filter(|one| one.path.starts_with(&self.data_dir));
+        let stays = inside.map(|one| one.bytes).sum();
+        bytes_in(self.files(), &self.data_dir).saturating_sub(stays)
+    }
+
+    /// Free bytes for unprivileged accounts on the disk of the data directory (of its parent, where
+    /// it is absent), and whether its file system may compress.
+    fn free(&self) -> io::Result<(u64, bool)> {
+        let dir = self.data_dir.ancestors().find(|dir| self.files().is_there(dir).unwrap_or(false));
+        let dir = dir.unwrap_or(Path::new("/"));
+        self.files().at(dir, || {
+            let (room, kind) = (statvfs(dir)?, statfs(dir)?);
+            #[allow(clippy::unnecessary_cast)]
+            let kind = kind.f_type as i64 & 0xffff_ffff;
+            Ok((room.f_bavail.saturating_mul(room.f_frsize), COMPRESSING.contains(&kind)))
+        })
+    }
+
+    /// Directories that were moved aside, the largest first. Blocks.
+    pub fn set_aside_here(&self) -> Vec<Kept> {
+        let weighed = |path: PathBuf| Kept { bytes: bytes_in(self.files(), &path), path };
+        let mut kept: Vec<Kept> = self.moved_aside(is_suffix).into_iter().map(weighed).collect();
+        kept.sort_by_key(|one| std::cmp::Reverse(one.bytes));
+        kept
+    }
+
+    /// Paths of the directories that were moved aside, beside the data directory and inside, whose
+    /// names end as wanted.
+    pub(crate) fn moved_aside(&self, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+        let real = self.files().at(&self.data_dir, || fs::canonicalize(&self.data_dir));
+        let real = real.unwrap_or_else(|_| self.data_dir.clone());
+        let places = [inside(&real), real];
+        places.iter().flat_map(|place| self.kept_beside(place, &wanted)).collect()
+    }
+
+    fn kept_beside(&self, place: &Path, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+        let Some((dir, name)) = place.parent().zip(place.file_name()) else { return Vec::new() };
+        let name = name.to_string_lossy();
+        let is_kept = |path: &PathBuf| {
+            let found = path.file_name().unwrap_or_default().to_string_lossy();
+            found.strip_prefix(name.as_ref()).is_some_and(&wanted)
+        };
+        let entries = self.files().below(dir, || {
+            Ok(fs::read_dir(dir)?.flatten().map(|entry| entry.path()).collect::<Vec<_>>())
+        });
+        entries.unwrap_or_default().into_iter().filter(is_kept).collect()
+    }
+}
+
+/// `.diverged`, `.diverged.2`, …
+pub(crate) fn is_suffix(text: &str) -> bool {
+    let mut parts = text.split('.');
+    let (first, word, number) = (parts.next(), parts.next(), parts.next());
+    let numbered = number.is_none_or(|number| number.parse::<u32>().is_ok());
+    first == Some("")
+        && word.is_some_and(|w| SUFFIXES.contains(&w))
+        && numbered
+        && parts.next().is_none()
+}
+
+fn no_room(dir: &Path, free: u64, needed: u64, kept: &[Kept]) -> Problem {
+    let mb = |bytes: u64| bytes.div_ceil(MB);
+    let listed = kept.iter().map(|one| format!("{} ({} MB)", one.path.display(), mb(one.bytes)));
+    let listed: Vec<String> = listed.collect();
+    let aside = match listed.as_slice() {
+        [] => String::from("nothing was set aside here"),
+        some => format!("what was set aside may go: {}", some.join(", ")),
+    };
+    problem!(
+        "{} has room for {} MB, and {} MB are needed: make room ({aside}); it goes on by itself \
+         when there is",
+        dir.display(),
+        free / MB,
+        mb(needed)
+    )
+}
+
+/// Bytes of a server's default tablespaces; `None` where it does not answer in time.
+pub async fn size_of(to: &Connection) -> Option<u64> {
+    let ask = async {
+        let session = Session::open_patient(to, "Surus size").await?;
+        // Else the source goes on reading for a node that has given up.
+        session.run(&format!("SET statement_timeout = {}", SIZE_MAX.as_millis())).await?;
+        session.value(SIZE).await
+    };
+    match tokio::time::timeout(SIZE_MAX, ask).await {
+        Ok(Ok(size)) => size?.parse().ok(),
+        Ok(Err(problem)) => {
+            tracing::info!(%problem, "the source does not say how large it is");
+            None
+        }
+        Err(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::postgres::testing::listening;
+
+    /// The limit of other sessions ends before a large source has looked at all its files.
+    #[tokio::test]
+    async fn a_large_source_has_time_to_say_its_size() {
+        let (listener, to) = listening().await;
+        let source = async {
+            let (mut client, _) = listener.accept().await.expect("a client");
+            let mut packet = [0; 4096];
+            let length = client.read(&mut packet).await.expect("it begins a session");
+            String::from_utf8_lossy(&packet[..length]).into_owned()
+        };
+        let (size, packet) = tokio::join!(size_of(&to), source);
+        assert_eq!(size, None, "the source went away");
+        assert!(packet.contains("-c statement_timeout=0"), "{packet}");
+    }
+
+    #[test]
+    fn the_sentence_says_what_may_go() {
+        let one = Kept { path: PathBuf::from("/d/data.diverged"), bytes: 5 * MB - 1 };
+        let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[one]);
+        assert_eq!(
+            said.to_string(),
+            "/d/data has room for 3 MB, and 64 MB are needed: make room (what was set aside may go: \
+             /d/data.diverged (5 MB)); it goes on by itself when there is"
+        );
+        let said = no_room(Path::new("/d/data"), 3 * MB, 64 * MB, &[]);
+        assert!(said.says("nothing was set aside here"), "{said}");
+    }
+
+    #[test]
+    fn only_what_was_moved_aside_may_go() {
+        for ours in [".diverged", ".failed.2", ".rewind.13", ".failed_bootstrap"] {
+            assert!(is_suffix(ours), "{ours}");
+        }
+        for other in ["", ".old", ".diverged.bak", "2.diverged", ".failed.2.3", "diverged"] {
+            assert!(!is_suffix(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn of_a_disk_that_is_not_the_datas_own_a_tenth_stays_free() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let room = statvfs(dir.path()).expect("it can be seen");
+        let tenth = room.f_blocks / 10 * room.f_frsize;
+        let free = (room.f_bavail * room.f_frsize).saturating_sub(ROOM_MIN);
+        if tenth < 16 * ROOM_MIN || free < 2 * tenth {
+            return eprintln!("SKIPPED: the disk is too small, or too full");
+        }
+        let fits =
+            |size: u64, is_own: bool| server.has_room_beside(dir.path(), size, is_own).is_ok();
+        assert!(fits(free - tenth / 2, true) && !fits(free - tenth / 2, false));
+        assert!(fits(free - tenth * 3 / 2, false));
+    }
+
+    /// Blocks are about four thousand times fewer: no copy would find room.
+    #[test]
+    fn free_room_is_counted_in_bytes() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let room = statvfs(dir.path()).expect("it can be seen");
+        let (free, _) = Server::example(dir.path()).free().expect("it can be seen");
+        assert!(free / 8 > room.f_bavail, "{free} of {} blocks", room.f_bavail);
+    }
+
+    /// Else a copy would begin for which there is no room.
+    #[test]
+    fn what_was_set_aside_inside_does_not_go_with_the_data() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let aside = server.data_dir.join(".surus-aside");
+        fs::create_dir(&aside).expect("mkdir");
+        fs::write(aside.join("file"), "123").expect("written");
+        fs::write(server.data_dir.join("file"), "12345").expect("written");
+        let kept = [aside, dir.path().join("data.failed")].map(|path| Kept { path, bytes: 3 });
+        assert_eq!(server.goes(&kept), 5);
+    }
+}

@@ -1,0 +1,175 @@
+use super::*;
+use crate::os::fs::Files;
+use crate::postgres::testing::{Process, control_data, install, with_programs};
+use std::fs;
+
+fn is_empty(dir: &Path) -> Result<bool, Problem> {
+    Files::of(None).is_empty(dir)
+}
+
+/// Spec: E-1.
+#[test]
+fn dot_names_and_lost_and_found_do_not_count() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path();
+    fs::create_dir(path.join("lost+found")).expect("mkdir");
+    fs::write(path.join(".keep"), "").expect("write");
+    assert_eq!(is_empty(path), Ok(true));
+    assert_eq!(is_empty(&path.join("absent")), Ok(true));
+    fs::write(path.join("PG_VERSION"), "15").expect("write");
+    assert_eq!(is_empty(path), Ok(false));
+}
+
+/// Spec: E-1.
+#[test]
+fn a_control_file_alone_counts() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::create_dir(dir.path().join("global")).expect("mkdir");
+    fs::write(dir.path().join("global/pg_control"), "").expect("write");
+    assert_eq!(is_empty(dir.path()), Ok(false));
+}
+
+/// A backup that was never recovered is no crashed primary.
+#[test]
+fn a_primary_is_told_from_a_standby_and_a_backup() {
+    let judged = |state: &str, found: Inspected| {
+        let control = Control { state: state.into(), ..Control::default() };
+        match present(&control, &found) {
+            DataDirectory::Present { was_primary, clean, .. } => (was_primary, clean),
+            other => panic!("{other}"),
+        }
+    };
+    let none = Inspected::default;
+    assert_eq!(judged("shut down", none()), (true, true));
+    assert_eq!(judged("in production", none()), (true, false));
+    assert_eq!(judged("shut down in recovery", none()), (false, true));
+    let standby = Inspected { standby_signal: true, ..none() };
+    let recovers = Inspected { recovery_signal: true, ..none() };
+    assert_eq!(judged("shut down", standby), (false, true));
+    assert_eq!(judged("shut down", recovers), (false, true));
+    let backup = Inspected { backup_label: Some(BackupLabel::default()), ..none() };
+    assert_eq!(judged("shut down", backup), (false, false));
+}
+
+#[test]
+fn a_copy_counts_as_whole_once_a_server_has_run_on_it() {
+    let whole = |mark: Option<&str>, postmaster: Option<i32>| {
+        let unfinished = mark.map(str::to_owned);
+        Inspected { unfinished, postmaster, ..Inspected::default() }.is_whole()
+    };
+    assert!(whole(None, None) && whole(Some(STARTED), None) && whole(Some(COPIED), Some(7)));
+    assert!(!whole(Some(COPIED), None) && !whole(Some("rewind"), Some(7)));
+}
+
+#[test]
+fn a_directory_without_its_control_file_is_not_in_place() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = Server::example(dir.path());
+    assert_eq!(server.data_is_in_place(), Ok(false));
+    fs::create_dir(server.data_dir.join("global")).expect("mkdir");
+    fs::write(server.data_dir.join("global/pg_control"), "").expect("write");
+    assert_eq!(server.data_is_in_place(), Ok(true));
+}
+
+/// A lock file may be stale: then its pid may be that of any process.
+#[test]
+fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = Server::example(dir.path());
+    let backend = Process::start(&server, "postgres: demo: checkpointer", "");
+    let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
+    let seen = |named: i32| {
+        fs::write(server.data_dir.join("postmaster.pid"), format!("{named}\n")).expect("written");
+        let found = server.look().expect("a look");
+        (found.postmaster, found.pid_file.map(|file| file.pid))
+    };
+    for (named, left) in [(&one, &other), (&other, &one)] {
+        assert_eq!(seen(named.pid()), (Some(named.pid()), Some(named.pid())));
+        let others = server.presence().expect("a look").others;
+        assert!(others.len() == 2 && others.contains(&backend.pid()), "{others:?}");
+        assert!(others.contains(&left.pid()), "{others:?}");
+    }
+    let (postmaster, pid_file) = seen(1);
+    assert!(postmaster.is_some_and(|pid| pid != backend.pid()) && pid_file.is_none());
+}
+
+/// One that still restores a backup would be stopped, as a leader without a guard.
+#[tokio::test]
+async fn a_server_that_recovers_does_not_run_as_a_primary() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = with_programs(dir.path(), &[]);
+    let is_primary = async |state: &str| {
+        install(dir.path(), "pg_controldata", &control_data(state));
+        server.inspect().await.expect("a look").running_as_primary
+    };
+    assert!(!is_primary("in production").await, "it has crashed");
+    let _running = Process::start(&server, "postgres", "");
+    assert!(is_primary("in production").await && !is_primary("in archive recovery").await);
+    fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+    assert!(!is_primary("in production").await, "it is about to follow");
+}
+
+#[test]
+fn only_a_copy_that_is_whole_is_noted_as_started() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = Server::example(dir.path());
+    for (before, after) in [("rewind", "rewind"), (COPIED, STARTED)] {
+        server.mark_unfinished(before).expect("marked");
+        server.mark_started().expect("noted");
+        assert_eq!(server.unfinished(), Ok(Some(after.into())));
+    }
+}
+
+/// The sentence led to a new copy, which the same programs could not read either.
+#[tokio::test]
+async fn data_of_another_version_is_told_from_damaged_data() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let version = "echo 'postgres (PostgreSQL) 18.1'";
+    let server = with_programs(dir.path(), &[("pg_controldata", "exit 1"), ("postgres", version)]);
+    let found = async |major: &str| {
+        fs::write(server.data_dir.join("PG_VERSION"), major).expect("written");
+        match server.inspect().await.map(|found| found.data) {
+            Ok(DataDirectory::Broken { problem }) => problem,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(found("15\n").await.contains("set postgresql.bin_dir to those of 15"));
+    assert!(found("18\n").await.contains("exit code 1"));
+}
+
+/// A good cluster that is taken for broken data would be removed.
+#[tokio::test]
+async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    for (script, is_broken) in [("kill -9 $$", false), ("exit 1", true)] {
+        let server = with_programs(dir.path(), &[("pg_controldata", script)]);
+        fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
+        let seen = server.inspect().await.map(|found| found.data);
+        assert_eq!(seen.is_err(), !is_broken, "{seen:?}");
+        assert_eq!(matches!(seen, Ok(DataDirectory::Broken { .. })), is_broken);
+    }
+    // As while its package is replaced, or without a descriptor. A control file that is damaged it prints.
+    let server = with_programs(dir.path(), &[("pg_controldata", "exit 127")]);
+    fs::create_dir(server.data_dir.join("global")).expect("mkdir");
+    fs::write(server.data_dir.join("global/pg_control"), [0; 8192]).expect("written");
+    assert!(server.inspect().await.is_err());
+}
+
+#[tokio::test]
+async fn markers_of_earlier_releases_are_read() {
+    for release in ["0.1.0", "0.2.0"] {
+        let samples = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+            .join("tests/golden")
+            .join(release);
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for (name, to) in [("data.surus-incomplete", dir.path()), ("surus.copy", &server.data_dir)]
+        {
+            std::fs::copy(samples.join("markers").join(name), to.join(name)).expect("copied");
+        }
+        assert_eq!(server.unfinished(), Ok(Some("basebackup".into())), "{release}");
+        let written = std::fs::read_to_string(server.data_dir.join("surus.copy")).expect("read");
+        let id = server.copy_id().await.expect("the copy ID is read");
+        assert_eq!(format!("{id:016x}\n"), written, "{release}");
+    }
+}

@@ -1,0 +1,183 @@
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use super::*;
+use crate::os::account::Account;
+use crate::postgres::testing::Process;
+use surus_pure::cluster::facts::DataDirectory;
+
+/// After a boot without its mount a copy filled the disk below.
+#[tokio::test]
+async fn a_data_directory_whose_disk_is_away_is_not_empty() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    fs::remove_dir_all(&server.data_dir).expect("it was made");
+    fs::create_dir(&server.data_dir).expect("mkdir");
+    let found = async || server.inspect().await.expect("a look").data;
+    server.note_locations();
+    assert_eq!(found().await, DataDirectory::Empty, "its disk is there");
+    let wal = dir.path().join("wal");
+    fs::create_dir(&wal).expect("mkdir");
+    fs::write(wal.join("000000010000000000000001"), "").expect("written");
+    // No disk is mounted at the directory itself.
+    let note_at = |data: &Path, mount: &Path| {
+        let (data, mount, wal) = (data.display(), mount.display(), wal.display());
+        let text = format!("data {data}\nmount {mount}\nwal {wal}\n");
+        fs::write(server.locations_note(), text).expect("written");
+    };
+    let note = |data: &Path| note_at(data, &server.data_dir);
+    note_at(&server.data_dir, dir.path());
+    assert_eq!(found().await, DataDirectory::Empty, "the note itself was on that disk");
+    note_at(&server.data_dir, Path::new("/proc"));
+    assert_eq!(found().await, DataDirectory::Empty, "something is mounted there");
+    note(&server.data_dir);
+    let away = found().await.to_string();
+    assert!(away.contains("nothing is mounted at"), "{away}");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "the cluster there needs its WAL");
+    note(Path::new("/other"));
+    assert_eq!(found().await, DataDirectory::Empty, "postgresql.data_dir was changed since");
+    note(&server.data_dir);
+    for begun in [server.begin_fill("copy").await, server.begin_restore("delta").await] {
+        let refused = begun.err().expect("it was begun before a boot");
+        assert!(refused.says("nothing is mounted at"), "{refused}");
+    }
+    server.clear_data_directory().await.expect("the operator wants a copy there");
+    assert_eq!(found().await, DataDirectory::Empty);
+    fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
+    server.clear_data_directory().await.expect("another one is to replace it");
+    assert_eq!(server.noted(MOUNT).map(|found| found.len()), Ok(1), "on the same disk");
+}
+
+/// Source: patroni/patroni#3635. No new copy was made until a person had emptied them, too.
+#[tokio::test]
+async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let [wal, space] = ["wal", "space"].map(|name| dir.path().join(name));
+    let (segment, version) = ("000000010000000000000001", "PG_15_202209061");
+    fs::remove_dir_all(&server.data_dir).expect("it was made");
+    fs::create_dir_all(server.data_dir.join("pg_tblspc")).expect("mkdir");
+    fs::create_dir(&wal).expect("mkdir");
+    fs::create_dir_all(space.join(version)).expect("mkdir");
+    fs::write(wal.join(segment), "").expect("written");
+    fs::write(server.data_dir.join("PG_VERSION"), "15\n").expect("written");
+    symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
+    symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
+    server.name_copy().await.expect("it gets a number");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "it is there");
+    let kept = dir.path().join("kept");
+    fs::rename(&server.data_dir, &kept).expect("moved");
+    assert_eq!(server.left_behind(), Ok(Vec::new()), "it needs them there");
+    fs::remove_dir_all(&kept).expect("removed");
+    server.clear_data_directory().await.expect("a copy is ordered, wherever its disk is");
+    server.begin_fill("basebackup").await.expect("the next copy begins");
+    let is_free = |dir: &Path| fs::read_dir(dir).expect("it stays").next().is_none();
+    assert!(is_free(&wal) && is_free(&space));
+    assert!(dir.path().join("wal.left").join(segment).exists());
+    assert!(dir.path().join("space.left").join(version).exists());
+}
+
+/// Puts the WAL of this server into a new directory; returns the path of a segment.
+fn move_wal(server: &Server, wal: &Path) -> PathBuf {
+    fs::create_dir(wal).expect("mkdir");
+    fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it was made");
+    symlink(wal, server.data_dir.join("pg_wal")).expect("a link");
+    let segment = wal.join("000000010000000000000001");
+    fs::write(&segment, "").expect("written");
+    segment
+}
+
+/// Beside a mount point nothing is on its disk, and PostgreSQL's account may not write everywhere: no copy was made
+/// until a person had emptied the directory.
+#[tokio::test]
+async fn what_cannot_go_aside_keeps_no_copy_away() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    // No file system has longer names for a directory beside it.
+    let segment = move_wal(&server, &dir.path().join("w".repeat(252)));
+    server.note_locations();
+    fs::remove_dir_all(&server.data_dir).expect("removed");
+    server.begin_fill("basebackup").await.expect("its WAL may go elsewhere");
+    assert!(segment.exists());
+}
+
+/// Its WAL would be gone when it is moved back.
+#[tokio::test]
+async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let segment = move_wal(&server, &dir.path().join("wal"));
+    server.note_locations();
+    let kept = dir.path().join("kept");
+    fs::rename(&server.data_dir, &kept).expect("moved");
+    let endless = kept.join("pg_tblspc/7");
+    fs::create_dir(kept.join("pg_tblspc")).expect("mkdir");
+    symlink(&endless, &endless).expect("a link");
+    let unknown = server.left_behind().expect_err("it is not known what lies behind that link");
+    assert!(unknown.says("could not look behind"), "{unknown}");
+    server.begin_fill("basebackup").await.expect("its WAL may go elsewhere");
+    assert!(segment.exists());
+}
+
+/// PostgreSQL's account may pass the directory above, and not list it: the WAL of a cluster that was renamed there went
+/// aside.
+#[test]
+fn a_directory_above_that_cannot_be_listed_may_have_who_needs_the_wal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run_as = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());
+    if geteuid().is_root() && run_as.is_none() {
+        return;
+    }
+    run_as.iter().for_each(|account| account.own(dir.path()).expect("chown"));
+    let server = Server { run_as, ..Server::example(dir.path()) };
+    move_wal(&server, &dir.path().join("wal"));
+    server.note_locations();
+    fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
+    let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
+    change(0o311).expect("chmod");
+    let left = server.left_behind();
+    change(0o700).expect("chmod");
+    assert!(left.is_err(), "{left:?}");
+}
+
+/// Its WAL would be gone when it is moved back.
+#[test]
+fn a_cluster_moved_beside_the_target_of_its_link_keeps_its_wal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    move_wal(&server, &dir.path().join("wal"));
+    let link = dir.path().join("links/data");
+    fs::create_dir(dir.path().join("links")).expect("mkdir");
+    symlink(&server.data_dir, &link).expect("a link");
+    let linked = Server { data_dir: link, ..server.clone() };
+    linked.note_locations();
+    fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
+    fs::create_dir(&server.data_dir).expect("mkdir");
+    assert_eq!(linked.left_behind(), Ok(Vec::new()));
+}
+
+/// A person has moved its data directory to another disk, and started it there: its WAL went aside while it wrote.
+#[test]
+fn the_wal_of_a_moved_server_stays_while_it_runs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    move_wal(&server, &dir.path().join("wal"));
+    server.note_locations();
+    let moved = Server::example(&dir.path().join("other/disk"));
+    fs::remove_dir_all(&moved.data_dir).expect("it was made");
+    fs::rename(&server.data_dir, &moved.data_dir).expect("moved");
+    fs::create_dir(&server.data_dir).expect("mkdir");
+    let running = Process::start(&moved, "postgres", "");
+    assert_eq!(server.left_behind(), Ok(Vec::new()));
+    drop(running);
+    assert_eq!(server.left_behind().map(|left| left.len()), Ok(1));
+}
+
+/// A link beside the data directory kept a copy that had never run from being removed.
+#[test]
+fn what_its_account_cannot_reach_is_no_cluster_of_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, link) = (Server::example(dir.path()), dir.path().join("link"));
+    symlink("/proc/1/root/absent", &link).expect("a link");
+    assert_eq!(server.may_be_cluster(&link), Ok(false));
+}

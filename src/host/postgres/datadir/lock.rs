@@ -1,0 +1,145 @@
+//! The lock on a data directory: of two daemons that share one, each would stop the other's PostgreSQL.
+//!
+//! A data directory is renamed and made anew, so the lock is a file beside it. Where none can ever be made there, the
+//! directory cannot be renamed either, and is locked itself. The kernel frees both when the daemon ends.
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::fs::{FlockOperation, flock};
+
+use crate::os::procfs::{beside, blocking};
+use crate::postgres::Server;
+use crate::postgres::process::backends::real_path;
+use surus_pure::problem::{Problem, problem};
+
+/// Limit for taking the lock: a disk that hangs does not keep the node from voting.
+const LOCK_MAX: Duration = Duration::from_secs(5);
+
+impl Server {
+    /// Locks the data directory for as long as a copy of this value exists. Where that is impossible, as on a file system
+    /// without locks, the daemon goes on without.
+    ///
+    /// # Errors
+    /// Another daemon has locked it, or the lock cannot be opened now.
+    pub async fn lock_data_dir(&self) -> Result<(), Problem> {
+        let server = self.clone();
+        let locking = blocking(move || server.lock_now());
+        match tokio::time::timeout(LOCK_MAX, locking).await {
+            Ok(locked) => locked?,
+            Err(_) => {
+                tracing::warn!(dir = %self.data_dir.display(), "the disk is slow: goes on without its lock");
+                Ok(())
+            }
+        }
+    }
+
+    fn lock_now(&self) -> Result<(), Problem> {
+        let dir = real_path(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
+        let files = self.files();
+        let path = beside(&dir, ".surus-lock");
+        let opened = match files.at(&path, || open(&path)) {
+            Err(error) if is_lasting(&error) => files.at(&dir, || File::open(&dir)),
+            Err(error) => {
+                return Err(problem!(
+                    "postgresql.data_dir: the lock {} cannot be opened: {error}; mend that, then start again",
+                    path.display()
+                ));
+            }
+            opened => opened,
+        };
+        let locked = opened.and_then(|file| {
+            flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+            Ok(file)
+        });
+        match locked {
+            Ok(file) => self.held.keep_lock(file),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Err(problem!(
+                    "postgresql.data_dir: another Surus daemon works on {} and has locked {}: stop it, or give this \
+                     one a directory of its own",
+                    dir.display(),
+                    path.display()
+                ));
+            }
+            Err(error) => {
+                tracing::warn!(%error, dir = %dir.display(), "cannot be locked: see that no other daemon uses it");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// True where every other daemon meets the same, and locks the directory, too. After other errors, such as a lack of
+/// descriptors or of room, the next one could open the file, and two daemons would hold different locks.
+fn is_lasting(error: &io::Error) -> bool {
+    use ErrorKind::{IsADirectory, PermissionDenied, ReadOnlyFilesystem};
+    matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | IsADirectory)
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    File::options().write(true).create(true).truncate(false).mode(0o600).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second one would stop the server that the first one leads with.
+    #[tokio::test]
+    async fn a_data_directory_has_one_daemon() {
+        for has_room_beside in [true, false] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let daemon = || Server::example(dir.path());
+            if !has_room_beside {
+                fs::create_dir(dir.path().join("data.surus-lock")).expect("it is in the way");
+            }
+            let (first, second) = (daemon(), daemon());
+            first.lock_data_dir().await.expect("it is free");
+            let refused = second.lock_data_dir().await.expect_err("the first one works there");
+            assert!(refused.says("another Surus daemon"), "{refused}");
+            if has_room_beside {
+                fs::rename(&first.data_dir, dir.path().join("data.failed")).expect("moved aside");
+                assert!(
+                    second.lock_data_dir().await.is_err(),
+                    "the next copy is the first one's, too"
+                );
+            }
+            drop(first);
+            // A program that another test is starting has our files open for a moment.
+            let mut locked = second.lock_data_dir().await;
+            for _ in 0..1000 {
+                if locked.is_err() {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                    locked = second.lock_data_dir().await;
+                }
+            }
+            locked.expect("the first one has ended");
+        }
+    }
+
+    /// Each would find its own lock free.
+    #[tokio::test]
+    async fn a_data_directory_has_one_lock_under_all_its_names() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let first = Server::example(dir.path());
+        let link = dir.path().join("link");
+        std::os::unix::fs::symlink(&first.data_dir, &link).expect("a link");
+        let second = Server { data_dir: link, ..Server::example(dir.path()) };
+        first.lock_data_dir().await.expect("it is free");
+        assert!(second.lock_data_dir().await.is_err());
+    }
+
+    /// A link that leads to itself stands for every failure that may be over for the next daemon.
+    #[tokio::test]
+    async fn a_lock_that_cannot_be_opened_now_has_no_substitute() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let lock = dir.path().join("data.surus-lock");
+        std::os::unix::fs::symlink(&lock, &lock).expect("a link");
+        let refused = Server::example(dir.path()).lock_data_dir().await;
+        assert!(refused.is_err_and(|why| why.says("data.surus-lock cannot be opened")));
+    }
+}

@@ -1,0 +1,19 @@
+//! Inspects, locks, moves and removes the data directory. Nothing here may destroy the only copy of
+//! any data (P4).
+pub mod bootstrap_marker;
+pub mod copy_id;
+pub mod external_dirs;
+pub(crate) mod foreign_data;
+pub mod free_space;
+pub mod inspect;
+pub(crate) mod legacy;
+pub(crate) mod locations;
+pub(crate) mod lock;
+pub(crate) mod move_aside;
+pub(crate) mod permissions;
+pub mod remove;
+pub(crate) mod shared_storage;
+pub mod size;
+pub(crate) mod staging;
+pub(crate) mod symlinks;
+pub(crate) mod tls_files;

@@ -1,0 +1,289 @@
+//! Emptying the data directory by removing what is the cluster's, and making a new one.
+//!
+//! A symlinked data directory and a mount point stay what they are. Nothing that PostgreSQL did
+//! not make is removed.
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+
+use super::external_dirs::outside;
+use super::inspect::CLEARING;
+use crate::os::account::Account;
+use crate::os::fs::Files;
+use crate::postgres::Server;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// Directory of a copy inside a data directory that is empty, but not for the tools; a dot-name, so
+/// that it does not count as content.
+pub(crate) const STAGING: &str = ".surus-copy";
+
+impl Server {
+    /// Removes the cluster: tablespaces and WAL outside, then the data directory's content.
+    ///
+    /// Refuses while a PostgreSQL process works there, and a directory that is neither a cluster
+    /// nor an unfinished copy. An interrupted move aside is finished instead.
+    pub async fn clear_data_directory(&self) -> Result<(), Problem> {
+        self.keep_own().await;
+        let catalog = self.catalog_version().await;
+        let server = self.clone();
+        self.held.changing(move || server.clear(catalog.as_deref())).await?
+    }
+
+    pub(crate) async fn catalog_version(&self) -> Option<String> {
+        self.control().await.ok().map(|control| control.catalog_version)
+    }
+
+    fn clear(&self, catalog: Option<&str>) -> Result<(), Problem> {
+        self.refuse_inhabited()?;
+        self.clear_staging()?;
+        self.clear_tablespaces()?;
+        let files = self.files();
+        if files.is_empty(&self.data_dir)? {
+            self.forget_disk()?;
+            return self.mark_finished();
+        }
+        if let Some(begun) = self.begun_move()? {
+            return self.finish_move(&begun, catalog).map(drop);
+        }
+        let is_cluster = files.is_there(&self.data_dir.join("PG_VERSION"))?
+            || files.is_there(&self.data_dir.join("global/pg_control"))?;
+        if !is_cluster && self.unfinished()?.is_none() {
+            return Err(problem!(
+                "{} holds files that are not PostgreSQL's: move them away or correct data_dir",
+                self.data_dir.display()
+            ));
+        }
+        // First: the mark says that parts are gone, and lets the rest go also where no member leads.
+        let elsewhere = outside(files, &self.data_dir, catalog)?;
+        self.mark_unfinished(CLEARING)?;
+        for outside in elsewhere {
+            outside.ours.iter().try_for_each(|path| remove(files, path))?;
+        }
+        for path in files.entries(&self.data_dir)? {
+            remove(files, &path)?;
+        }
+        files.sync_dir(&self.data_dir)?;
+        self.note_locations();
+        self.mark_finished()
+    }
+
+    /// Removes a copy that was interrupted while it had a directory of its own, which does not count
+    /// as content, with its WAL and tablespaces outside.
+    pub(crate) fn clear_staging(&self) -> Result<(), Problem> {
+        let (files, staging) = (self.files(), self.data_dir.join(STAGING));
+        if !files.is_there(&staging)? {
+            return Ok(());
+        }
+        let elsewhere = outside(files, &staging, None)?;
+        self.refuse_shared(&elsewhere)?;
+        for outside in elsewhere {
+            outside.ours.iter().try_for_each(|path| remove(files, path))?;
+        }
+        remove(files, &staging)
+    }
+
+    /// Refuses to remove or move what a process of PostgreSQL uses, or another cluster with it.
+    pub(crate) fn refuse_inhabited(&self) -> Result<(), Problem> {
+        let presence = self.presence()?;
+        match presence.postmaster.or_else(|| presence.others.first().copied()) {
+            Some(pid) => Err(problem!(
+                "process {pid} of PostgreSQL lives in {}: stop it first",
+                self.data_dir.display()
+            )),
+            None => self.ensure_exclusive_blocking(),
+        }
+    }
+}
+
+pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
+    let removed = files.at(path, || match fs::symlink_metadata(path)?.is_dir() {
+        true => files.below(path, || fs::remove_dir_all(path)),
+        false => fs::remove_file(path),
+    });
+    match removed {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(problem!("could not remove {}: {error}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Creates the data directory where it is absent; owned by its account and closed to others. The
+/// group may read it where `initdb --allow-group-access` let it. Blocks.
+pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem> {
+    let wrong = |error: io::Error| format!("could not make {}: {error}", dir.display());
+    let files = Files::of(owner);
+    if !files.at(dir, || fs::metadata(dir)).is_ok_and(|meta| meta.is_dir()) {
+        let make = || {
+            fs::create_dir_all(dir)?;
+            fs::set_permissions(dir, Permissions::from_mode(0o700))
+        };
+        files.at(dir, make).map_err(wrong)?;
+    }
+    let meta = files.at(dir, || fs::metadata(dir)).map_err(wrong)?;
+    if let Some(account) = owner.filter(|account| meta.uid() != account.uid) {
+        give_away(files, dir, account)?;
+    }
+    if meta.mode() & 0o027 != 0 {
+        let close = || fs::set_permissions(dir, Permissions::from_mode(0o700));
+        files.at(dir, close).map_err(wrong)?;
+    }
+    Ok(())
+}
+
+/// Gives an empty directory that root prepared, or a mount point, to the account. Where an account
+/// other than root could have placed a symbolic link on the way, none is followed (rule SEC-4).
+fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Problem> {
+    let shown = dir.display();
+    if !files.is_empty(dir)? {
+        return Err(problem!(
+            "{shown} is another account's directory and not empty: correct data_dir, or run \
+             `chown -R {}` on it",
+            account.name
+        ));
+    }
+    let way =
+        if files.may_give_away(dir) { ResolveFlags::empty() } else { ResolveFlags::NO_SYMLINKS };
+    let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let held = openat2(CWD, dir, flags, Mode::empty(), way).map_err(|error| {
+        format!(
+            "{shown} is another account's directory behind a symbolic link that not root alone can \
+             change ({error}): correct it, or run `chown {}` on the directory",
+            account.name
+        )
+    })?;
+    std::os::unix::fs::fchown(held, Some(account.uid), Some(account.gid))
+        .context(format_args!("could not give {shown} to {}", account.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    use std::time::Duration;
+
+    use super::*;
+    use crate::postgres::testing::Process;
+
+    #[tokio::test]
+    async fn a_cluster_and_the_copy_inside_go_once_no_process_uses_them() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::create_dir_all(server.data_dir.join(STAGING).join("base")).expect("mkdir");
+        fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
+        let running = Process::start(&server, "postgres: demo: checkpointer", "");
+        let refused = server.clear_data_directory().await.expect_err("one lives there");
+        assert!(refused.says(&format!("process {} of PostgreSQL", running.pid())), "{refused}");
+        drop(running);
+        let note = format!("data {}\nwal /elsewhere\n", server.data_dir.display());
+        fs::write(dir.path().join("locations"), note).expect("written");
+        server.clear_data_directory().await.expect("cleared");
+        assert_eq!(fs::read_dir(&server.data_dir).expect("it stays").count(), 0);
+        assert_eq!(server.noted_waldir(), Ok(None), "others may use its directories now");
+    }
+
+    #[test]
+    fn a_data_directory_is_closed_to_others_and_its_group_may_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (mode, wanted) in
+            [(None, 0o700), (Some(0o750), 0o750), (Some(0o755), 0o700), (Some(0o770), 0o700)]
+        {
+            let path = dir.path().join(format!("{mode:?}"));
+            if let Some(mode) = mode {
+                fs::create_dir(&path).expect("mkdir");
+                fs::set_permissions(&path, Permissions::from_mode(mode)).expect("chmod");
+            }
+            make_data_dir(&path, None).expect("made");
+            assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, wanted, "{mode:?}");
+        }
+    }
+
+    /// The thread of a copy that was called off works on for a moment: it would remove what the next one
+    /// has brought.
+    #[tokio::test]
+    async fn whatever_changes_the_data_directory_waits_for_its_turn() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished("copy").expect("noted");
+        let is_over = Arc::new(AtomicBool::new(false));
+        let earlier = || {
+            let is_over = is_over.clone();
+            is_over.store(false, SeqCst);
+            server.held.changing(move || {
+                std::thread::sleep(Duration::from_millis(300));
+                is_over.store(true, SeqCst);
+            })
+        };
+        let clears = async {
+            server.clear_data_directory().await.expect("cleared");
+            assert!(is_over.load(SeqCst), "it cleared beside the other");
+        };
+        tokio::join!(earlier(), clears).0.expect("it ends");
+        let fills = async {
+            server.begin_fill("copy").await.expect("begun");
+            assert!(is_over.load(SeqCst), "it filled beside the other");
+        };
+        tokio::join!(earlier(), fills).0.expect("it ends");
+    }
+
+    /// A removal takes two turns, and other work may have one between them.
+    #[tokio::test]
+    async fn nothing_is_removed_in_the_turn_of_other_work() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished("copy").expect("noted");
+        let wal = server.data_dir.join("pg_wal");
+        let others = async {
+            while wal.exists() {
+                let wal = wal.clone();
+                let turn = server.held.changing(move || {
+                    let before = wal.exists();
+                    std::thread::sleep(Duration::from_millis(300));
+                    assert_eq!(wal.exists(), before, "it cleared beside the other");
+                });
+                turn.await.expect("it ends");
+            }
+        };
+        tokio::join!(others, async { server.clear_data_directory().await.expect("cleared") });
+    }
+
+    #[test]
+    fn what_is_gone_already_is_removed_and_what_cannot_be_is_said() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (files, file) = (Files::of(None), dir.path().join("file"));
+        fs::write(&file, "").expect("written");
+        assert!(remove(files, &file.join("below")).is_err(), "it is no directory");
+        assert_eq!((remove(files, &file), remove(files, &file)), (Ok(()), Ok(())));
+        assert!(!file.exists());
+    }
+
+    /// The rest of it was to be kept. Promise P4.
+    #[tokio::test]
+    async fn a_removal_finishes_a_move_that_was_begun() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(&dir.path().canonicalize().expect("it is there"));
+        fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
+        let mark = format!("move-aside diverged {}", server.data_dir.display());
+        server.mark_unfinished(&mark).expect("noted");
+        server.clear_data_directory().await.expect("finished");
+        assert!(dir.path().join("data.diverged/PG_VERSION").exists());
+        assert_eq!(server.unfinished(), Ok(None));
+    }
+
+    /// The rest would be removed without a look whether another member leads. Promise P4.
+    #[tokio::test]
+    async fn a_removal_that_cannot_see_all_has_not_begun() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
+        let endless = server.data_dir.join("pg_tblspc/7");
+        fs::create_dir(server.data_dir.join("pg_tblspc")).expect("mkdir");
+        std::os::unix::fs::symlink(&endless, &endless).expect("a link");
+        server.clear_data_directory().await.expect_err("that link cannot be followed");
+        assert_eq!(server.unfinished(), Ok(None), "the cluster is whole");
+        assert!(server.data_dir.join("PG_VERSION").exists());
+    }
+}

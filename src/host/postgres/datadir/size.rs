@@ -1,0 +1,115 @@
+//! Size of a data directory on disk.
+use std::fs::{self, DirEntry};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use crate::os::fs::{Files, is_not_data};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// Bytes in all files below `dir`; links to directories are followed where PostgreSQL has them:
+/// pg_wal and the tablespaces. Unreadable entries count as 0: there are at least so many. Blocks.
+pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
+    files.below(dir, || Ok(weigh(dir).bytes)).unwrap_or(0)
+}
+
+/// As [`bytes_in`], for a decision that needs all of them. Blocks.
+///
+/// # Errors
+/// An entry cannot be read, or one of those links leads nowhere.
+pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
+    let size = files.below(dir, || Ok(weigh(dir)));
+    let Size { bytes, unread, .. } = size.context(format_args!("cannot read {}", dir.display()))?;
+    unread
+        .map_or(Ok(bytes), |(path, error)| Err(problem!("cannot read {}: {error}", path.display())))
+}
+
+/// What a walk has found so far.
+#[derive(Default)]
+struct Size {
+    bytes: u64,
+    /// The first entry that is not counted, and why.
+    unread: Option<(PathBuf, io::Error)>,
+    /// Directories that are still to be read.
+    left: Vec<PathBuf>,
+}
+
+fn weigh(dir: &Path) -> Size {
+    let mut size = Size { left: vec![dir.to_owned()], ..Size::default() };
+    while let Some(dir) = size.left.pop() {
+        let read = fs::read_dir(&dir).and_then(|mut all| {
+            all.try_for_each(|entry| entry.map(|entry| size.add(&dir, &entry)))
+        });
+        // The file system's own directories are root's.
+        if let Some(error) = read.err().filter(|_| !is_not_data(&dir)) {
+            size.unread.get_or_insert((dir, error));
+        }
+    }
+    size
+}
+
+impl Size {
+    fn add(&mut self, dir: &Path, entry: &DirEntry) {
+        let path = entry.path();
+        let outside = dir.ends_with("pg_tblspc") || entry.file_name() == "pg_wal";
+        match if outside { fs::metadata(&path) } else { entry.metadata() } {
+            Ok(meta) if meta.is_dir() => self.left.push(path),
+            Ok(meta) if meta.is_file() => self.bytes += meta.len(),
+            Err(error) if outside || error.kind() != ErrorKind::NotFound => {
+                self.unread.get_or_insert((path, error));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+
+    use rustix::process::geteuid;
+
+    use super::*;
+    use crate::os::account::Account;
+
+    #[test]
+    fn links_of_postgresql_are_followed_and_no_others() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (data, wal, space) =
+            (dir.path().join("data"), dir.path().join("wal"), dir.path().join("space"));
+        for one in [&data.join("base"), &data.join("pg_tblspc"), &wal, &space] {
+            fs::create_dir_all(one).expect("mkdir");
+        }
+        fs::write(data.join("base/1"), "12345").expect("write");
+        fs::write(wal.join("1"), "123").expect("write");
+        fs::write(space.join("1"), "1234567").expect("write");
+        let link = |to: &Path, name: &str| {
+            std::os::unix::fs::symlink(to, data.join(name)).expect("symlink");
+        };
+        link(&wal, "pg_wal");
+        link(&space, "pg_tblspc/16400");
+        assert_eq!(bytes_in(Files::of(None), &data), 15);
+        link(dir.path(), "up");
+        assert_eq!(weigh(&data).bytes, 15, "a link of the user's is not followed");
+        assert_eq!(weigh(&dir.path().join("absent")).bytes, 0);
+        assert_eq!(exact_bytes_in(Files::of(None), &data), Ok(15));
+        fs::remove_dir_all(&space).expect("removed");
+        assert!(exact_bytes_in(Files::of(None), &data).is_err(), "a tablespace is missing");
+    }
+
+    /// `cp -a` by root gives a directory to its owner when all below it is copied.
+    #[test]
+    fn what_cannot_be_read_has_no_exact_size() {
+        let account = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("chmod");
+        let (files, data) = (Files::of(account.as_ref()), dir.path());
+        let close = |name: &str| fs::DirBuilder::new().mode(0o0).create(data.join(name));
+        fs::write(data.join("PG_VERSION"), "15").expect("write");
+        close("lost+found").and_then(|()| close(".snapshot")).expect("mkdir");
+        assert_eq!(exact_bytes_in(files, data), Ok(2));
+        close("base").expect("mkdir");
+        let problem = exact_bytes_in(files, data).expect_err("it is closed");
+        assert!(problem.to_string().contains("base: Permission denied"), "{problem}");
+        assert_eq!(bytes_in(files, data), 2);
+    }
+}

@@ -1,0 +1,260 @@
+//! Filling the data directory, which is marked as unfinished until the result is in place.
+use std::path::{Path, PathBuf};
+
+use rustix::fs::syncfs;
+
+use super::external_dirs::outside;
+use super::inspect::COPIED;
+use super::remove::{STAGING, make_data_dir};
+use crate::os::fs::Files;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// A directory that is being filled: the data directory, or one inside it when the data directory
+/// holds only entries that do not count but that tools refuse.
+pub struct Filling {
+    /// Directory for the tool to fill.
+    pub path: PathBuf,
+    staged: bool,
+}
+
+impl Server {
+    /// Marks the data directory as unfinished; returns a directory that is empty for every tool.
+    pub async fn begin_fill(&self, work: &str) -> Result<Filling, Problem> {
+        let (server, work) = (self.clone(), work.to_owned());
+        self.held.changing(move || server.begin_fill_blocking(&work)).await?
+    }
+
+    /// Marks the data directory as unfinished and leaves it as it is, also where it is absent: the
+    /// script that gets its name creates it.
+    pub async fn begin_restore(&self, work: &str) -> Result<Filling, Problem> {
+        let (server, work) = (self.clone(), work.to_owned());
+        self.held
+            .changing(move || {
+                server.refuse_running()?;
+                server.refuse_missing_disk()?;
+                server.ensure_exclusive_blocking()?;
+                server.clear_staging()?;
+                server.clear_tablespaces()?;
+                server.set_left_behind_aside();
+                server.mark_unfinished(&work)?;
+                Ok(Filling { path: server.data_dir, staged: false })
+            })
+            .await?
+    }
+
+    pub(crate) fn refuse_running(&self) -> Result<(), Problem> {
+        match self.presence()?.postmaster {
+            Some(pid) => Err(problem!("PostgreSQL runs as process {pid}: stop it before copying")),
+            None => self.refuse_alone(),
+        }
+    }
+
+    fn begin_fill_blocking(&self, work: &str) -> Result<Filling, Problem> {
+        self.refuse_running()?;
+        if !self.files().is_empty(&self.data_dir)? {
+            return Err(problem!("{} is not empty", self.data_dir.display()));
+        }
+        self.refuse_missing_disk()?;
+        let files = self.files();
+        self.mark_unfinished(work)?;
+        self.clear_staging()?;
+        // pg_basebackup that fails empties the data directory, and leaves these filled.
+        self.clear_tablespaces()?;
+        self.set_left_behind_aside();
+        make_data_dir(&self.data_dir, self.run_as.as_ref())?;
+        let any = || Ok(std::fs::read_dir(&self.data_dir)?.next().is_some());
+        let hidden = files.below(&self.data_dir, any).unwrap_or(false);
+        if !hidden {
+            return Ok(Filling { path: self.data_dir.clone(), staged: false });
+        }
+        let path = self.data_dir.join(STAGING);
+        make_data_dir(&path, self.run_as.as_ref())?;
+        Ok(Filling { path, staged: true })
+    }
+
+    /// Ends a copy: it is complete, and marked until a server has run on it.
+    pub async fn end_copy(&self, filling: Filling) -> Result<(), Problem> {
+        self.fill_ended(filling, COPIED.to_owned()).await
+    }
+
+    /// Ends a fill by a program of the operator's, which may have flushed nothing: a power cut would leave empty files
+    /// under a mark that says that they are whole.
+    ///
+    /// # Errors
+    /// Also, it has copied links to another cluster's WAL or tablespaces, which a server here would write to.
+    pub async fn restore_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
+        let server = self.clone();
+        let check = move || server.refuse_shared(&outside(server.files(), &server.data_dir, None)?);
+        blocking(check).await??;
+        self.own_restored().await?;
+        self.flush().await?;
+        self.fill_ended(filling, mark).await
+    }
+
+    /// Marks what was restored as the result of this work: a daemon that begins while it is flushed, which may take
+    /// minutes, would keep it as a person's, and have no room for the next copy.
+    async fn own_restored(&self) -> Result<(), Problem> {
+        let server = self.clone();
+        let mark = move || match server.unfinished()? {
+            Some(work) => server.mark_unfinished(&work),
+            None => Ok(()),
+        };
+        self.held.changing(mark).await?
+    }
+
+    /// Makes the data directory where a method that failed has left none: pgBackRest restores only into one that is
+    /// there, and finds it with the next attempt. A failure is logged.
+    pub(crate) async fn make_absent_data_dir(&self) {
+        let server = self.clone();
+        let make = move || match server.files().is_there(&server.data_dir)? {
+            true => Ok(()),
+            false => make_data_dir(&server.data_dir, server.run_as.as_ref()),
+        };
+        let made = self.held.changing(make).await.and_then(|made| made);
+        if let Err(problem) = made {
+            tracing::warn!(%problem, "there is no data directory for the next attempt");
+        }
+    }
+
+    /// Flushes the file systems of the data directory, its WAL and its tablespaces.
+    pub(crate) async fn flush(&self) -> Result<(), Problem> {
+        let server = self.clone();
+        blocking(move || server.flush_filled()).await?
+    }
+
+    /// As [`Server::flush`]. Blocks.
+    fn flush_filled(&self) -> Result<(), Problem> {
+        let files = self.files();
+        let elsewhere = outside(files, &self.data_dir, None)?.into_iter().map(|one| one.target);
+        for dir in std::iter::once(self.data_dir.clone()).chain(elsewhere) {
+            if files.is_there(&dir)? {
+                let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
+                flushed.context(format_args!("could not flush {}", dir.display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a fill: moves everything into place and replaces the mark by `mark`.
+    pub async fn fill_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
+        let server = self.clone();
+        self.held
+            .changing(move || {
+                if filling.staged {
+                    move_up(server.files(), &filling.path, &server.data_dir)?;
+                }
+                server.mark_unfinished(&mark)
+            })
+            .await?
+    }
+}
+
+/// True where the kernel says by the flush of a whole file system that data could not be written: from Linux 5.8 on.
+/// By the flush of a file each one says so. Source: syncfs(2).
+pub(crate) fn flush_reports_losses() -> bool {
+    reports_losses(&rustix::system::uname().release().to_string_lossy())
+}
+
+fn reports_losses(release: &str) -> bool {
+    let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    (numbers.next(), numbers.next()) >= (Some(5), Some(8))
+}
+
+fn move_up(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Problem> {
+    for path in files.entries(from)? {
+        let name = path.file_name().unwrap_or_default();
+        files
+            .below(to, || std::fs::rename(&path, to.join(name)))
+            .context(format_args!("could not move {}", path.display()))?;
+    }
+    files
+        .below(to, || std::fs::remove_dir_all(from))
+        .context(format_args!("could not remove {}", from.display()))?;
+    files.sync_dir(to)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::postgres::process::pidfd::Hold;
+    use crate::postgres::testing::Process;
+
+    /// It writes on where its directory is now, and nothing lies in the old place. Promise P1.
+    #[tokio::test]
+    async fn nothing_is_filled_while_a_moved_server_runs() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let running = Process::start(&server, "postgres", "");
+        let hold = Hold::open(running.pid()).expect("it can be held").expect("it runs");
+        server.held.set(Arc::new(hold));
+        std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
+        for begun in [server.begin_fill("copy").await, server.begin_restore("method").await] {
+            let refused = begun.err().expect("a server runs");
+            assert!(refused.says("stop it before copying"), "{refused}");
+        }
+        assert_eq!(server.unfinished(), Ok(None));
+    }
+
+    #[test]
+    fn an_old_kernel_does_not_say_that_a_flush_failed() {
+        let told = ["4.18.0-553.el8", "5.4.0-216-generic", "5.8", "5.10.0-32-amd64", "6.1.0", "?"];
+        assert_eq!(told.map(reports_losses), [false, false, true, true, true, false]);
+    }
+
+    /// A daemon that ends meanwhile would start half a copy.
+    #[tokio::test]
+    async fn a_copy_is_marked_while_it_is_made() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+        server.begin_fill("copy").await.expect("nothing is there");
+        assert_eq!(server.unfinished(), Ok(Some("copy".into())));
+    }
+
+    /// A server here would write to it, beside that of the cluster whose data directory was copied with its links.
+    #[tokio::test]
+    async fn a_restore_that_leads_to_the_wal_of_another_cluster_is_not_done() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let filling = server.begin_restore("method").await.expect("begun");
+        std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+        for data in ["data", "old"].map(|name| dir.path().join(name)) {
+            std::fs::create_dir(&data).expect("mkdir");
+            std::os::unix::fs::symlink(dir.path(), data.join("pg_wal")).expect("a link");
+        }
+        let ended = server.restore_ended(filling, COPIED.to_owned()).await;
+        let refused = ended.expect_err("it is the other's");
+        assert!(refused.says("belongs to the cluster in"), "{refused}");
+        assert_eq!(server.unfinished(), Ok(Some("method".into())));
+    }
+
+    /// It was moved aside as a person's, and the next copy had no room beside it. Promise P7.
+    #[tokio::test]
+    async fn what_was_restored_is_ours_before_it_is_flushed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.begin_restore("method").await.expect("begun");
+        std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
+        for name in ["global/pg_control", "backup_label"] {
+            std::fs::write(server.data_dir.join(name), "").expect("written");
+        }
+        let next_life = Server { held: Default::default(), ..server.clone() };
+        assert_eq!(next_life.holds_other_data(), Ok(true), "a person may have restored it");
+        server.own_restored().await.expect("marked");
+        assert_eq!(next_life.holds_other_data(), Ok(false));
+    }
+
+    /// The copy would lie between its files. Promise P4.
+    #[tokio::test]
+    async fn no_copy_is_made_over_what_lies_there() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let refused = server.begin_fill("copy").await.err().expect("there is a pg_wal");
+        assert!(refused.says("is not empty"), "{refused}");
+        assert_eq!(server.unfinished(), Ok(None));
+    }
+}

@@ -1,0 +1,238 @@
+//! Symbolic links that an operator made in the data directory: to another disk for the WAL or the log, to settings and
+//! certificates elsewhere. A new copy has none of them, and pg_rewind refuses a link where the source has a
+//! file or a directory.
+//!
+//! They are noted beside Surus's state until the next start, which puts them back.
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use super::remove::remove;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::provision::initdb::option_name;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The one link that stays through a rewind, and that pg_basebackup makes itself.
+const WAL: &str = "pg_wal";
+/// The other directories that may lie elsewhere: none of them holds data.
+const DIRECTORIES: [&str; 3] = ["log", "pg_log", "pg_stat_tmp"];
+/// Name of a link until it has its place; a dot-name, so that it does not count as content.
+const DRAFT: &str = ".surus-link";
+
+impl Server {
+    /// Keeps what belongs to this server alone: its certificate, and links. Call it before the data
+    /// directory is rewound, emptied or moved aside.
+    pub(crate) async fn keep_own(&self) {
+        self.keep_tls_files().await;
+        self.keep_links().await;
+    }
+
+    /// Notes the links. An earlier note stays until a server has run: half a copy of another one may lie
+    /// here by now. A failure is logged.
+    async fn keep_links(&self) {
+        let server = self.clone();
+        // In its turn: the thread of a rewind that was called off may be taking links away.
+        let noted = self.held.changing(move || server.note_links()).await;
+        if let Err(problem) = noted.and_then(|noted| noted) {
+            tracing::warn!(%problem, "links in the data directory may be lost");
+        }
+    }
+
+    fn note_links(&self) -> Result<(), Problem> {
+        let (files, note, mut text) = (self.files(), self.links_note(), String::new());
+        if files.is_there(&note)? {
+            if !self.has_run_since(&note) {
+                return Ok(());
+            }
+            files.remove(&note)?;
+        }
+        for path in files.entries(&self.data_dir)? {
+            let target = files.at(&path, || target(&path)).ok().flatten();
+            text.extend(target.and_then(|target| line(&path, &target)));
+        }
+        if text.is_empty() { Ok(()) } else { files.write_note(&note, &text) }
+    }
+
+    /// Puts the noted links in the place of another server's files, unless a server has run with these
+    /// since. Blocks. A failure is logged.
+    pub(crate) fn return_links(&self) {
+        if let Err(problem) = self.try_return_links() {
+            tracing::warn!(%problem, "a link is missing in the data directory");
+        }
+    }
+
+    fn try_return_links(&self) -> Result<(), Problem> {
+        let (files, note) = (self.files(), self.links_note());
+        let noted = self.noted_links()?;
+        if !noted.is_empty() && !self.has_run_since(&note) {
+            // One that fails keeps none of the others away.
+            let mut returned = Ok(());
+            for (path, target) in &noted {
+                returned = returned.and(self.return_link(path, target));
+            }
+            returned?;
+            // The note goes last, also for a disk that loses its power.
+            files.sync_dir(&self.data_dir)?;
+        }
+        files.remove(&note)
+    }
+
+    fn return_link(&self, path: &Path, target: &Path) -> Result<(), Problem> {
+        let files = self.files();
+        let found = files.at(path, || fs::symlink_metadata(path)).ok();
+        let is_dir = found.as_ref().is_some_and(fs::Metadata::is_dir);
+        let is_link = found.is_some_and(|found| found.is_symlink());
+        if path.ends_with(WAL) || is_link || is_dir && !may_lie_elsewhere(path) {
+            return Ok(());
+        }
+        // PostgreSQL would not start with it, and does with what is here.
+        if !files.is_there(&self.data_dir.join(target))? {
+            return Err(problem!("{} led to {}, which is gone", path.display(), target.display()));
+        }
+        if is_dir {
+            remove(files, path)?;
+        }
+        let draft = self.data_dir.join(DRAFT);
+        let linked = files.at(path, || {
+            let _ = fs::remove_file(&draft);
+            symlink(target, &draft)?;
+            fs::rename(&draft, path)
+        });
+        linked.context(format_args!("could not link {} again", path.display()))
+    }
+
+    /// Gives pg_rewind files that it can write, in the place of noted links and of files that this
+    /// account may only read: at those it breaks off half-way. Blocks.
+    pub(crate) fn make_writable(&self) -> Result<(), Problem> {
+        let (files, noted) = (self.files(), self.noted_links()?);
+        for path in files.entries(&self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
+            let look = || Ok((path.is_symlink(), path.is_dir()));
+            let (is_link, is_dir) = files.at(path, look).unwrap_or_default();
+            let is_noted = is_link && noted.iter().any(|(link, _)| link == path);
+            if is_noted && is_dir {
+                files.remove(path)?;
+            } else if is_noted || self.is_closed(path) && self.open_up(path).is_err() {
+                let content = files.read_bytes(path).map(Option::unwrap_or_default);
+                let written = content.and_then(|bytes| files.write_private_bytes(path, &bytes));
+                if let Err(problem) = written {
+                    tracing::warn!(%problem, "pg_rewind may break off at this file");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_closed(&self, path: &Path) -> bool {
+        let opened = self.files().at(path, || {
+            let is_file = fs::symlink_metadata(path)?.is_file();
+            if is_file { OpenOptions::new().append(true).open(path).map(drop) } else { Ok(()) }
+        });
+        opened.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    }
+
+    /// Lets this account write a file of its own; that of another account has to be replaced.
+    fn open_up(&self, path: &Path) -> io::Result<()> {
+        self.files().at(path, || {
+            let mode = fs::symlink_metadata(path)?.mode() & 0o7777;
+            fs::set_permissions(path, Permissions::from_mode(mode | 0o200))
+        })
+    }
+
+    /// Adds the `waldir` of the cluster that was here before to pg_basebackup's options, unless they name one.
+    pub(crate) async fn with_own_waldir(
+        &self,
+        mut options: Vec<String>,
+    ) -> Result<Vec<String>, Problem> {
+        if options.iter().any(|option| option_name(option) == "waldir") {
+            return Ok(options);
+        }
+        let server = self.clone();
+        let Some((dir, free)) = blocking(move || server.own_waldir()).await?? else {
+            return Ok(options);
+        };
+        // Where its disk is not mounted, root's empty directory lies there.
+        let is_ours = match &free {
+            Some(free) => self.may_write(free).await,
+            None => false,
+        };
+        match free.filter(|_| is_ours) {
+            Some(free) => options.push(format!("--waldir={}", free.display())),
+            None => {
+                let dir = dir.display();
+                tracing::warn!("{dir} cannot take the WAL again: it goes to the data directory");
+            }
+        }
+        Ok(options)
+    }
+
+    /// The directory that had the WAL, and the place for it there now, if there is one.
+    fn own_waldir(&self) -> Result<Option<(PathBuf, Option<PathBuf>)>, Problem> {
+        let noted = self.noted_links()?.into_iter().find(|(path, _)| path.ends_with(WAL));
+        let dir = match noted {
+            Some((_, dir)) => Some(dir),
+            None => self.noted_waldir()?,
+        };
+        Ok(dir.map(|dir| {
+            let free = self.empty_in(&dir).ok().flatten();
+            (dir, free)
+        }))
+    }
+
+    /// pg_basebackup demands an empty directory, and a mount point has a `lost+found`: the WAL gets a
+    /// directory in there then.
+    fn empty_in(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
+        let files = self.files();
+        let is_empty = |dir: &Path| files.below(dir, || Ok(fs::read_dir(dir)?.next().is_none()));
+        if is_empty(dir)? {
+            return Ok(Some(dir.to_owned()));
+        }
+        let inside = dir.join(WAL);
+        files.below(dir, || fs::create_dir(&inside)).or_else(|error| match error.kind() {
+            ErrorKind::AlreadyExists => Ok(()),
+            _ => Err(error),
+        })?;
+        Ok(is_empty(&inside)?.then_some(inside))
+    }
+
+    /// The noted links: their paths, and where they led.
+    fn noted_links(&self) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
+        let note = self.files().read(&self.links_note())?.unwrap_or_default();
+        let links = note.lines().filter_map(|line| line.split_once(' '));
+        // PostgreSQL's account may have written anything there.
+        let links = links.filter(|(name, _)| !name.contains('/') && !name.starts_with('.'));
+        Ok(links.map(|(name, target)| (self.data_dir.join(name), target.into())).collect())
+    }
+
+    fn links_note(&self) -> PathBuf {
+        self.state_dir.join("own.links")
+    }
+}
+
+/// Where this entry of a data directory leads, if it is a link to keep.
+fn target(path: &Path) -> io::Result<Option<PathBuf>> {
+    if !path.is_symlink() {
+        Ok(None)
+    } else if path.ends_with(WAL) {
+        fs::canonicalize(path).map(Some)
+    } else if fs::metadata(path)?.is_dir() && !may_lie_elsewhere(path) {
+        Ok(None)
+    } else {
+        fs::read_link(path).map(Some)
+    }
+}
+
+fn may_lie_elsewhere(dir: &Path) -> bool {
+    DIRECTORIES.iter().any(|name| dir.ends_with(name))
+}
+
+/// The line of a link in the note; `None`: it could not be read back from one.
+fn line(link: &Path, target: &Path) -> Option<String> {
+    let (name, target) = (link.file_name()?.to_str()?, target.to_str()?);
+    let is_plain = !name.contains([' ', '\n']) && !target.contains('\n');
+    is_plain.then(|| format!("{name} {target}\n"))
+}
+
+#[cfg(test)]
+mod tests;

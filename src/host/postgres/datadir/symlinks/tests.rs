@@ -1,0 +1,136 @@
+use std::time::{Duration, SystemTime};
+
+use super::*;
+use crate::os::account::Account;
+
+/// Source: sorintlab/stolon#468, patroni/patroni#1817.
+#[tokio::test]
+async fn links_give_way_to_a_rewind_and_come_back() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let at = |name: &str| server.data_dir.join(name);
+    fs::remove_dir_all(at("pg_wal")).expect("removed");
+    let targets = ["logs", "wal", "base"].map(|name| dir.path().join(name));
+    for (target, link) in targets.iter().zip(["log", "pg_wal", "base"]) {
+        fs::create_dir_all(target).expect("mkdir");
+        symlink(target, at(link)).expect("a link");
+    }
+    symlink("/dev/null", at("postgresql.auto.conf")).expect("a link");
+    fs::write(at("server.key"), "a key").expect("written");
+    fs::set_permissions(at("server.key"), PermissionsExt::from_mode(0o400)).expect("chmod");
+    let links = || {
+        let names = ["log", "pg_wal", "base", "postgresql.auto.conf"];
+        names.map(|name| at(name).is_symlink())
+    };
+    server.keep_links().await;
+    server.make_writable().expect("as pg_rewind needs it");
+    assert_eq!(links(), [false, true, true, false]);
+    assert_eq!(fs::read_to_string(at("postgresql.auto.conf")).expect("a file"), "");
+    OpenOptions::new().append(true).open(at("server.key")).expect("pg_rewind may write it");
+    fs::create_dir(at("log")).expect("the source has one");
+    server.keep_links().await;
+    server.return_links();
+    assert_eq!((links(), server.links_note().exists()), ([true; 4], false));
+    assert_eq!(fs::read_link(at("log")).expect("a link"), targets[0]);
+}
+
+/// A keytab is no text, and a disk may be away for a while.
+#[tokio::test]
+async fn what_gives_way_to_a_rewind_is_not_damaged() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let at = |name: &str| server.data_dir.join(name);
+    let [wal, keytab] = ["wal", "keytab"].map(|name| dir.path().join(name));
+    let bytes = [5_u8, 2, 0xff, 0x80];
+    fs::remove_dir_all(at("pg_wal")).expect("removed");
+    fs::create_dir(&wal).expect("mkdir");
+    fs::write(&keytab, bytes).expect("written");
+    for (target, link) in [(&wal, "pg_wal"), (&keytab, "krb5.keytab")] {
+        symlink(target, at(link)).expect("a link");
+    }
+    server.keep_links().await;
+    fs::remove_dir(&wal).expect("it is empty");
+    server.make_writable().expect("as pg_rewind needs it");
+    assert!(at("pg_wal").is_symlink() && !at("krb5.keytab").is_symlink());
+    assert_eq!(fs::read(at("krb5.keytab")).expect("a file"), bytes);
+}
+
+/// Weeks may lie between the two, and others may have repaired the server meanwhile.
+#[tokio::test]
+async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let at = |name: &str| server.data_dir.join(name);
+    let logs = dir.path().join("logs");
+    for (is_gone, has_run) in [(true, false), (false, true), (false, false)] {
+        fs::create_dir_all(&logs).expect("mkdir");
+        symlink(&logs, at("log")).expect("a link");
+        server.keep_links().await;
+        server.make_writable().expect("as pg_rewind needs it");
+        fs::create_dir(at("log")).expect("the source has one");
+        if is_gone {
+            fs::remove_dir(&logs).expect("it is empty");
+        }
+        if has_run {
+            let opts = fs::File::create(at("postmaster.opts")).expect("written");
+            opts.set_modified(SystemTime::now() + Duration::from_secs(9)).expect("it is ours");
+        }
+        server.return_links();
+        assert_eq!(at("log").is_symlink(), !is_gone && !has_run, "{is_gone} {has_run}");
+        for left in ["log", "postmaster.opts"] {
+            remove(server.files(), &at(left)).expect("removed");
+        }
+    }
+    fs::create_dir(at("base")).expect("mkdir");
+    let note = format!("base {}\n", logs.display());
+    server.files().write_note(&server.links_note(), &note).expect("written");
+    server.return_links();
+    assert!(!at("base").is_symlink(), "a damaged note removes no data");
+}
+
+#[tokio::test]
+async fn a_new_copy_has_its_wal_where_it_was() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let wal = dir.path().join("disk");
+    fs::create_dir(&wal).expect("mkdir");
+    fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("removed");
+    symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
+    let options = async |given: Option<&str>| {
+        let given = given.into_iter().map(str::to_owned).collect();
+        server.with_own_waldir(given).await.expect("the note can be read")
+    };
+    assert!(options(None).await.is_empty());
+    server.keep_links().await;
+    let wal = fs::canonicalize(wal).expect("it is there");
+    assert_eq!(options(None).await, [format!("--waldir={}", wal.display())]);
+    assert_eq!(options(Some("--waldir=/x")).await, ["--waldir=/x"]);
+    let close = |mode: u32| fs::set_permissions(&wal, Permissions::from_mode(mode));
+    close(0o555).expect("chmod");
+    let is_root = rustix::process::geteuid().is_root();
+    assert_eq!(options(None).await.is_empty(), !is_root, "its disk is not mounted");
+    close(0o755).expect("chmod");
+    if let (true, Ok(nobody)) = (is_root, Account::by_name("nobody")) {
+        let server = Server { run_as: Some(nobody), ..server.clone() };
+        let found = server.with_own_waldir(Vec::new()).await.expect("the note can be read");
+        assert!(found.is_empty(), "root may write there, and PostgreSQL may not");
+    }
+    fs::create_dir(wal.join("lost+found")).expect("mkdir");
+    assert_eq!(options(None).await, [format!("--waldir={}/pg_wal", wal.display())]);
+    fs::create_dir_all(wal.join("pg_wal/in-use")).expect("mkdir");
+    assert!(options(None).await.is_empty());
+}
+
+/// Such a link begins at the data directory, not where the daemon works.
+#[tokio::test]
+async fn a_relative_link_comes_back() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let log = server.data_dir.join("log");
+    fs::create_dir(dir.path().join("logs")).expect("mkdir");
+    symlink("../logs", &log).expect("a link");
+    server.keep_links().await;
+    fs::remove_file(&log).expect("a new copy has none");
+    server.return_links();
+    assert_eq!(fs::read_link(&log).expect("a link"), Path::new("../logs"));
+}

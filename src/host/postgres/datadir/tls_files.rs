@@ -1,0 +1,234 @@
+//! The certificate and the key of this server, where they lie in its data directory: pg_rewind and a
+//! new copy would leave another server's there, which clients that check the name refuse.
+//!
+//! They are kept beside Surus's state until the next start, which puts them back: all or none, as
+//! PostgreSQL does not start with a key that is not its certificate's.
+//!
+//! Absent on purpose: `ssl_ca_file` and `ssl_crl_file`. They are the cluster's, and those of a server
+//! that was away are out of date: an old list would let revoked certificates in again.
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::tls::libpq::ends_at;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// The settings that name such files.
+const SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
+
+/// The text of each file, by its path below the data directory.
+type Texts = BTreeMap<String, String>;
+
+impl Server {
+    /// Keeps the files; call it before another server's may come here. A failure is logged.
+    pub(crate) async fn keep_tls_files(&self) {
+        if let Err(problem) = self.try_keep_tls_files().await {
+            tracing::warn!(%problem, "this server's own certificate may be lost");
+        }
+    }
+
+    async fn try_keep_tls_files(&self) -> Result<(), Problem> {
+        let is_configured = self.files().is_there(&self.conf_file())?;
+        let mut named = Vec::new();
+        for setting in SETTINGS {
+            match self.configured(setting).await {
+                Ok(file) => named.push(file),
+                // No server ever used a certificate in this directory.
+                Err(_) if !is_configured => return Ok(()),
+                Err(problem) => return Err(problem),
+            }
+        }
+        let server = self.clone();
+        blocking(move || server.keep_named(&named)).await?
+    }
+
+    fn keep_named(&self, named: &[String]) -> Result<(), Problem> {
+        let (files, kept) = (self.files(), self.kept_tls_files());
+        // Half a copy of another server may lie here by now: those of an earlier call stay.
+        if files.is_there(&kept)? {
+            if !self.has_run_since(&kept) {
+                return Ok(());
+            }
+            files.remove(&kept)?;
+        }
+        let mut texts = Texts::new();
+        for inside in named.iter().filter_map(|file| inside(&self.data_dir, file)) {
+            let path = self.data_dir.join(inside);
+            let look = files.at(&path, || fs::symlink_metadata(&path));
+            let text = if look.is_ok_and(|it| it.is_file()) { files.read(&path)? } else { None };
+            // One of the two alone would not fit to what comes.
+            let Some(text) = text else { return Ok(()) };
+            texts.insert(inside.display().to_string(), text);
+        }
+        if texts.is_empty() {
+            return Ok(());
+        }
+        files.write_note(&kept, &serde_json::to_string(&texts).expect("texts are plain JSON"))
+    }
+
+    /// Puts the kept files in the place of another server's, unless the certificate has ended meanwhile.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// One cannot be read or written; the next attempt to start tries it again.
+    pub(crate) fn return_tls_files(&self) -> Result<(), Problem> {
+        let (files, kept) = (self.files(), self.kept_tls_files());
+        let Some(text) = files.read(&kept)? else { return Ok(()) };
+        // PostgreSQL's account may have written anything there.
+        let texts: Texts = serde_json::from_str(&text).unwrap_or_default();
+        let is_over = self.has_run_since(&kept) || texts.values().any(|text| has_ended(text));
+        for (named, own) in texts.iter().filter(|_| !is_over) {
+            let Some(inside) = inside(&self.data_dir, named) else { continue };
+            let path = self.data_dir.join(inside);
+            if files.read(&path)?.as_ref() == Some(own) {
+                continue;
+            }
+            if let Some(dir) = path.parent() {
+                files.make_dir(dir).context(format_args!("could not make {}", dir.display()))?;
+            }
+            files.write_private(&path, own)?;
+            tracing::info!(path = %path.display(), "put this server's own file back");
+        }
+        files.remove(&kept)
+    }
+
+    /// True where a server was started here past Surus since the files were kept: those that lie here
+    /// now are in use, and may be newer. Each start writes postmaster.opts, which pg_rewind and
+    /// pg_basebackup leave out.
+    pub(crate) fn has_run_since(&self, kept: &Path) -> bool {
+        let written = |path: &Path| self.files().at(path, || fs::metadata(path)?.modified()).ok();
+        let started = written(&self.data_dir.join("postmaster.opts"));
+        started.zip(written(kept)).is_some_and(|(started, kept)| started > kept)
+    }
+
+    fn kept_tls_files(&self) -> PathBuf {
+        self.state_dir.join("own-certificate")
+    }
+}
+
+/// The path below the data directory; `None`: the file lies elsewhere, where nothing replaces it.
+pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
+    let path = Path::new(named);
+    let path = path.strip_prefix(data_dir).unwrap_or(path);
+    let is_below = path.components().all(|part| matches!(part, Component::Normal(_)));
+    (is_below && path != Path::new("")).then_some(path)
+}
+
+/// True for a certificate whose time is over; that of the copy's source serves more clients.
+fn has_ended(text: &str) -> bool {
+    let certificate = CertificateDer::from_pem_slice(text.as_bytes()).ok();
+    let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
+    certificate.as_ref().and_then(ends_at).is_some_and(|end| end < now)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+    use std::time::{Duration, SystemTime};
+
+    use super::*;
+    use crate::postgres::provision::basebackup::{Call, Remote};
+    use crate::postgres::testing::with_programs;
+
+    /// A server whose certificate is `server.crt`, with this key.
+    fn server(dir: &Path, key: &str) -> Server {
+        let names = "case $2 in ssl_cert_file) echo server.crt;; ssl_key_file) echo KEY;; esac";
+        with_programs(dir, &[("postgres", names.replace("KEY", key).as_str())])
+    }
+
+    /// The certificate that a start finds.
+    fn found(server: &Server) -> String {
+        server.return_tls_files().expect("put back");
+        fs::read_to_string(server.data_dir.join("server.crt")).expect("it is there")
+    }
+
+    /// Source: hapostgres/pg_auto_failover#773.
+    #[tokio::test]
+    async fn a_certificate_in_the_data_directory_stays_this_servers() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = server(dir.path(), "../key");
+        let path = server.data_dir.join("server.crt");
+        let put = |text: &str| fs::write(&path, text).expect("written");
+        fs::write(dir.path().join("key"), "a key").expect("written");
+        put("its own\n");
+        server.keep_tls_files().await;
+        put("that of half a copy");
+        server.keep_tls_files().await;
+        assert_eq!(found(&server), "its own\n");
+        put("renewed");
+        assert_eq!(found(&server), "renewed", "it is put back once");
+
+        let command = format!("cp {} {}", dir.path().join("key").display(), path.display());
+        let call = Call { name: "delta", command: &command, arguments: vec![], keep_data: true };
+        let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        ended.expect("it replaces the certificate");
+        assert_eq!(found(&server), "renewed");
+    }
+
+    /// PostgreSQL would not start with the certificate of the one server and the key of the other.
+    #[tokio::test]
+    async fn a_certificate_is_not_kept_without_its_key() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = server(dir.path(), "server.key");
+        let [cert, key] = ["server.crt", "server.key"].map(|name| server.data_dir.join(name));
+        fs::write(&cert, "its own").expect("written");
+        // Copies leave links out, or have a file there.
+        std::os::unix::fs::symlink("../key", &key).expect("a link");
+        server.keep_tls_files().await;
+        fs::write(&cert, "the source's").expect("written");
+        assert_eq!(found(&server), "the source's");
+    }
+
+    /// The next start would find another server's certificate, and nothing said why.
+    #[tokio::test]
+    async fn an_unreadable_configuration_is_told() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = with_programs(dir.path(), &[("postgres", "echo 'syntax error' >&2; exit 1")]);
+        assert_eq!(server.try_keep_tls_files().await, Ok(()), "a new node has none");
+        fs::write(server.data_dir.join("postgresql.conf"), "ssl_cert_file").expect("written");
+        let told = server.try_keep_tls_files().await.expect_err("the files are not known");
+        assert!(told.says("syntax error"), "{told}");
+    }
+
+    /// Weeks may lie between the two, and others may have repaired the server meanwhile.
+    #[tokio::test]
+    async fn what_is_out_of_date_is_not_put_back() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = server(dir.path(), "../key");
+        let [path, opts] = ["server.crt", "postmaster.opts"].map(|it| server.data_dir.join(it));
+        let openssl = |words: &str| {
+            let mut command = Command::new("openssl");
+            let made = command.args(words.split(' ')).current_dir(dir.path()).output();
+            assert!(made.is_ok_and(|made| made.status.success()), "{words}");
+        };
+        openssl("req -new -x509 -newkey rsa:2048 -nodes -subj /CN=pg -keyout key -out good");
+        openssl("x509 -in good -signkey key -days -1 -out ended");
+        for (own, has_run) in [("good", false), ("ended", false), ("good", true)] {
+            fs::copy(dir.path().join(own), &path).expect("copied");
+            server.keep_tls_files().await;
+            fs::write(&path, "the source's").expect("written");
+            if has_run {
+                let started = SystemTime::now() + Duration::from_secs(9);
+                let opts = fs::File::create(&opts).expect("written");
+                opts.set_modified(started).expect("it is ours");
+            }
+            let stays = found(&server) == "the source's";
+            assert_eq!(stays, has_run || own == "ended", "{own} {has_run}");
+        }
+    }
+
+    /// The daemon may be root, and PostgreSQL's account may write to the place where they are kept.
+    #[test]
+    fn nothing_is_put_outside_of_the_data_directory() {
+        let data = Path::new("/data");
+        assert_eq!(inside(data, "/data/tls/key"), Some(Path::new("tls/key")));
+        for named in ["", "/etc/passwd", "../key", "a/../../key", "/data"] {
+            assert_eq!(inside(data, named), None, "{named}");
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! The postmaster's own log: everything that PostgreSQL writes unless its logging collector runs.
+//!
+//! It lies beside the Raft log, so it must not fill that disk: PostgreSQL logs to it for as long as it
+//! runs, which may be years.
+mod lines;
+mod records;
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use crate::os::procfs;
+use crate::postgres::Server;
+use crate::postgres::process::command::{TAIL_LINES, quoted};
+use lines::{is_fatal, told};
+use surus_pure::problem::{Problem, ResultExt};
+
+/// A longer log is put away; one older log is kept.
+const LOG_BYTES_MAX: u64 = 16 << 20;
+/// Part of the log that is searched for the reason of a failure.
+const LOG_BYTES_READ: u64 = 1 << 20;
+/// File in the data directory that names those of the logging collector.
+pub(crate) const COLLECTED: &str = "current_logfiles";
+/// Words in the first line of each start, whatever the language.
+const FIRST_LINE: &str = ", compiled by ";
+
+impl Server {
+    /// Path of the postmaster's own log, written until its logging collector takes over.
+    pub fn log_path(&self) -> PathBuf {
+        self.state_dir.join("postgresql.log")
+    }
+
+    /// Last log lines of a server that ended, as the second half of a sentence. Blocks.
+    pub fn last_words(&self) -> String {
+        self.log_since(0)
+    }
+
+    /// The lines behind byte `start` that tell the reason of a failure, as the second half of a
+    /// sentence, without statements and passwords: the sentence is shown to everybody. A log that is
+    /// shorter was put away meanwhile, and is read from its begin. Where the logging collector has taken
+    /// over, they are in its file. Blocks.
+    pub(crate) fn log_since(&self, start: u64) -> String {
+        let mut lines = self.own_lines(start);
+        if fatal(&lines).is_none()
+            && let Some(collected) = self.collected()
+        {
+            lines = told(&collected);
+        }
+        quoted(telling(&lines))
+    }
+
+    /// As [`Server::log_since`], of a server that was up: clients may have been refused since its start, and what the
+    /// logging collector wrote does not tell them from the reason. The path of the log where that has none. Blocks.
+    pub(crate) fn reason_since(&self, start: u64) -> String {
+        let lines = self.own_lines(start);
+        match fatal(&lines) {
+            Some(_) => quoted(telling(&lines)),
+            None => format!(": see {}", self.log_path().display()),
+        }
+    }
+
+    /// The lines of the postmaster's own log behind byte `start` that may be shown.
+    fn own_lines(&self, start: u64) -> Vec<String> {
+        let start = if self.log_bytes() < start { 0 } else { start };
+        let own = self.open_log(OpenOptions::new().read(true)).and_then(|log| end_of(log, start));
+        told(&own.unwrap_or_default())
+    }
+
+    /// What the logging collector has written since the last start, in plain text; `None`: nothing, or its log does not
+    /// show that start.
+    fn collected(&self) -> Option<String> {
+        let names = self.files().read(&self.data_dir.join(COLLECTED)).ok()??;
+        let named = |form: &'static str| {
+            let name = names.lines().find_map(|line| line.strip_prefix(form)?.strip_prefix(' '));
+            name.map(|name| (form, name))
+        };
+        let (form, name) = ["stderr", "csvlog", "jsonlog"].into_iter().find_map(named)?;
+        let mut how = OpenOptions::new();
+        how.read(true).custom_flags(libc::O_NONBLOCK);
+        let log = self.files().by_account(|| how.open(self.data_dir.join(name))).ok()?;
+        let text = end_of(log, 0).ok()?;
+        let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
+        let start = text.rfind(FIRST_LINE).map(line);
+        Some(match form {
+            // From the middle of a record on the others could not be told apart.
+            "csvlog" => records::of_table(&text[start?..]),
+            "jsonlog" => records::of_json(&text[start?..]),
+            _ => text[start.unwrap_or(0)..].to_owned(),
+        })
+    }
+
+    /// Opens the log without following a symbolic link: the daemon itself made the file.
+    pub(crate) fn open_log(&self, how: &mut OpenOptions) -> io::Result<File> {
+        self.open_own(&self.log_path(), how)
+    }
+
+    fn open_own(&self, path: &Path, how: &mut OpenOptions) -> io::Result<File> {
+        let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
+        self.files().at(path, || how.custom_flags(flags).open(path))
+    }
+
+    /// Length of the log; 0 where there is none.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        let path = self.log_path();
+        self.files().at(&path, || fs::symlink_metadata(&path)).map_or(0, |meta| meta.len())
+    }
+
+    fn older_log(&self) -> PathBuf {
+        procfs::beside(&self.log_path(), ".1")
+    }
+
+    /// Empties a long log. A running server goes on at its end: it opened the file to append to it.
+    /// The last of what the log held is the older log then; where the disk has no room for that, it
+    /// is gone. Blocks.
+    ///
+    /// # Errors
+    /// The log cannot be emptied.
+    pub fn shorten_log(&self) -> Result<(), Problem> {
+        if self.log_bytes() <= LOG_BYTES_MAX {
+            return Ok(());
+        }
+        if let Err(error) = self.copy_log() {
+            tracing::warn!(%error, "a part of PostgreSQL's log is lost: it could not be copied");
+        }
+        let emptied = self.open_log(OpenOptions::new().write(true)).and_then(|log| log.set_len(0));
+        emptied.context(format_args!("could not empty {}", self.log_path().display()))
+    }
+
+    /// Copies the end of the log: while the daemon was away it may have grown without bounds.
+    fn copy_log(&self) -> io::Result<()> {
+        let mut log = self.open_log(OpenOptions::new().read(true))?;
+        log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LOG_BYTES_MAX)))?;
+        let mut how = OpenOptions::new();
+        how.create(true).write(true).truncate(true).mode(0o600);
+        let mut older = self.open_own(&self.older_log(), &mut how)?;
+        let copied = io::copy(&mut log.take(LOG_BYTES_MAX), &mut older);
+        if copied.is_err() {
+            older.set_len(0)?;
+        }
+        copied.map(|_| ())
+    }
+}
+
+/// The text behind byte `start`; of a long one the end.
+fn end_of(mut log: File, start: u64) -> io::Result<String> {
+    let start = start.max(log.metadata()?.len().saturating_sub(LOG_BYTES_READ));
+    log.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
+    log.take(LOG_BYTES_READ).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Lines before the fatal one that are kept, too: they name a wrong setting.
+const LEAD_LINES: usize = 3;
+
+/// The last fatal line: those before it ended a session or a walreceiver, as each promotion does, and not the server.
+fn fatal(lines: &[String]) -> Option<usize> {
+    lines.iter().rposition(|line| is_fatal(line))
+}
+
+/// The lines that tell the reason: the last fatal one with what leads to it and explains it, else the last of all.
+/// What PostgreSQL does after it would push the reason out of a sentence that is shortened.
+fn telling(lines: &[String]) -> &[String] {
+    match fatal(lines) {
+        Some(fatal) => {
+            let explains = lines[fatal + 1..].iter().take_while(|line| !line.contains("LOG: "));
+            let end = fatal + explains.take(TAIL_LINES - 1).count();
+            &lines[fatal.saturating_sub(LEAD_LINES)..=end]
+        }
+        None => &lines[lines.len().saturating_sub(TAIL_LINES)..],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sentence of a failed start is shown by REST, without a login.
+    #[test]
+    fn the_end_of_the_log_is_told_without_statements_and_passwords() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let mut log = "LOG:  long ago\n".repeat(100_000);
+        log.push_str(
+            "LOG:  statement: ALTER ROLE app PASSWORD 'one'\n\
+             ERROR:  syntax error\nSTATEMENT:  ALTER ROLE app\n\tPASSWORD\n\t'two' three\n\
+             LOG:  execute <unnamed>: SELECT $1\nDETAIL:  Parameters: $1 = 'four'\n\
+             FATAL:  could not open \"x\" with password=five\n",
+        );
+        fs::write(server.log_path(), log).expect("written");
+        let told = server.last_words();
+        assert!(told.ends_with("FATAL:  could not open \"x\" with password=<secret>"), "{told}");
+        let secrets = ["one", "two", "three", "four", "five"];
+        assert!(!secrets.iter().any(|secret| told.contains(secret)), "{told}");
+    }
+
+    /// It grew for days while the daemon was stopped, on the disk of the Raft log.
+    #[test]
+    fn of_a_log_without_bounds_the_end_is_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let log = File::create(server.log_path()).expect("created");
+        log.set_len(3 * LOG_BYTES_MAX).expect("a file with a hole");
+        let last = OpenOptions::new().append(true).open(server.log_path());
+        io::Write::write_all(&mut last.expect("there"), b"the last line\n").expect("written");
+        server.shorten_log().expect("shortened");
+        let kept = fs::read(server.older_log()).expect("kept");
+        assert!(kept.len() as u64 == LOG_BYTES_MAX && kept.ends_with(b"the last line\n"));
+        assert_eq!(server.log_bytes(), 0);
+    }
+
+    #[test]
+    fn the_fatal_line_and_what_follows_tell_why() {
+        let lines = |text: &str| -> Vec<String> { text.lines().map(str::to_owned).collect() };
+        let said = lines("a\nz\nb\nLOG:  unrecognized \"x\"\nFATAL:  aborted\nDETAIL:  it\n");
+        assert_eq!(telling(&said), &said[1..]);
+        let calm = lines(&"LOG:  redo\n".repeat(TAIL_LINES + 5));
+        assert_eq!(telling(&calm).len(), TAIL_LINES);
+        let at_once = lines("FATAL:  no directory\nHINT:  make it\nLOG:  startup process exited\n");
+        assert_eq!(telling(&at_once), &at_once[..2], "what follows it tells nothing");
+        let promoted = "FATAL:  terminating walreceiver process due to administrator command\n\
+            LOG:  redo done\nPANIC:  no room\nLOG:  startup process exited\n";
+        let promoted = lines(promoted);
+        assert_eq!(telling(&promoted), &promoted[..3], "it ends with the reason");
+        let long = lines(&format!("FATAL:  it\n{}", "DETAIL:  a\n".repeat(TAIL_LINES + 5)));
+        assert_eq!(telling(&long).len(), TAIL_LINES);
+        assert!(telling(&[]).is_empty());
+    }
+
+    /// Another account could have put it there, and REST shows the last lines.
+    #[test]
+    fn a_log_that_is_a_link_is_not_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, other) = (Server::example(dir.path()), dir.path().join("other"));
+        fs::write(&other, "FATAL:  a secret\n").expect("written");
+        std::os::unix::fs::symlink(&other, server.log_path()).expect("a link");
+        assert_eq!(server.last_words(), " and said nothing");
+        fs::rename(&other, server.log_path()).expect("put in place");
+        assert!(server.last_words().contains("a secret"));
+    }
+
+    /// The postmaster's own log ends with the sentence that logging goes on elsewhere.
+    #[test]
+    fn what_the_logging_collector_wrote_of_this_start_is_told() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let write = |name: &str, text: &str| {
+            fs::write(server.data_dir.join(name), text).expect("written");
+        };
+        fs::write(server.log_path(), "LOG:  redirecting log output\n").expect("written");
+        assert_eq!(server.last_words(), ": LOG:  redirecting log output", "it is not there yet");
+        write(COLLECTED, "csvlog Tue.csv\nstderr Tue.log\n");
+        let begins = "LOG:  starting PostgreSQL 15.18 on x86_64, compiled by gcc, 64-bit";
+        write("Tue.log", &format!("{begins}\nFATAL:  of before\n{begins}\nFATAL:  of now\n"));
+        let told = server.last_words();
+        assert!(told.ends_with("FATAL:  of now") && !told.contains("of before"), "{told}");
+        fs::write(server.log_path(), "FATAL:  too early for it\n").expect("written");
+        assert_eq!(server.last_words(), ": FATAL:  too early for it");
+    }
+
+    /// The reason of a failed start was missing where PostgreSQL logs for tools alone.
+    #[test]
+    fn a_log_for_tools_is_read_as_well() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let write = |name: &str, text: &str| {
+            fs::write(server.data_dir.join(name), text).expect("written");
+        };
+        let record = |severity: &str, message: &str| {
+            format!("then,,,5,,69.5,1,,then,,0,{severity},00000,\"{message}\",,,,,,,,,\"\",,,0\n")
+        };
+        let begins = record("LOG", "starting PostgreSQL 15.18 on x86_64, compiled by gcc, 64-bit");
+        let of_now = format!("{begins}{}", record("FATAL", "of now"));
+        write("Tue.csv", &format!("{begins}{}{of_now}", record("FATAL", "of before")));
+        let json = "{\"error_severity\":\"LOG\",\"message\":\"it is, compiled by gcc\"}\n\
+            {\"error_severity\":\"FATAL\",\"message\":\"of now\"}\n";
+        write("Tue.json", json);
+        for named in ["csvlog Tue.csv\njsonlog Tue.json\n", "jsonlog Tue.json\n"] {
+            write(COLLECTED, named);
+            let told = server.last_words();
+            assert!(told.ends_with("FATAL:  of now") && !told.contains("of before"), "{told}");
+        }
+        write("Tue.csv", &record("FATAL", "of a start that it does not show"));
+        write(COLLECTED, "csvlog Tue.csv\n");
+        assert_eq!(server.last_words(), " and said nothing");
+    }
+
+    /// The log of a start that failed before says nothing of this one.
+    #[test]
+    fn only_what_was_written_since_a_start_is_told_of_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let before = "FATAL:  of before\n";
+        fs::write(server.log_path(), format!("{before}FATAL:  of now\n")).expect("written");
+        let start = before.len() as u64;
+        assert_eq!(server.log_since(start), ": FATAL:  of now");
+        assert!(server.log_since(start * 100).contains("of before"), "it was put away meanwhile");
+    }
+}

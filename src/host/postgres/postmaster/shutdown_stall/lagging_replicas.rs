@@ -1,0 +1,67 @@
+//! Replicas that were behind when a shutdown began, and take nothing any more.
+//!
+//! The shutdown checkpoint waits until each walsender has noticed the shutdown. One that waits for
+//! room in its connection never does. The walsender of a replica that has everything sends nothing
+//! either, and must live: the replica may be the candidate, which needs that checkpoint.
+use std::time::Duration;
+
+use crate::os::procfs::read;
+use crate::postgres::process::pidfd::Hold;
+
+/// Longest time that a replica may receive nothing.
+pub const REPLICA_MAX: Duration = Duration::from_secs(10);
+
+/// Walsenders of replicas with more to send, and the position up to which each has sent.
+pub const BEHIND: &str = "SELECT pid, sent_lsn FROM pg_catalog.pg_stat_replication \
+    WHERE replay_lsn IS NOT NULL AND sent_lsn OPERATOR(pg_catalog.<) \
+    (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
+    ELSE pg_catalog.pg_current_wal_flush_lsn() END)";
+
+/// A walsender that had more to send.
+pub struct Behind {
+    /// The walsender.
+    pub held: Hold,
+    /// The end of its title for as long as it sends nothing.
+    title: String,
+}
+
+impl Behind {
+    /// `sent`: the position up to which it had sent.
+    pub fn new(held: Hold, sent: &str) -> Behind {
+        Behind { held, title: format!(" streaming {sent}") }
+    }
+
+    /// True when it has sent nothing, and the stop began [`REPLICA_MAX`] ago; `since`: the time
+    /// since its begin.
+    pub fn is_given_up(&self, since: Duration) -> bool {
+        let title = read(self.held.pid, "cmdline").ok().flatten().unwrap_or_default();
+        let title = String::from_utf8_lossy(&title);
+        let stands_still = title.trim_end_matches('\0').ends_with(&self.title);
+        since >= REPLICA_MAX && stands_still && !self.held.is_ended()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::Server;
+    use crate::postgres::testing::Process;
+
+    #[tokio::test]
+    async fn only_a_replica_that_takes_nothing_is_given_up() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let title = "postgres: demo: walsender boss 127.0.0.1(1) streaming 1/2";
+        let walsender = Process::start(&server, title, "");
+        let behind = |sent| {
+            let held = Hold::open(walsender.pid()).expect("it can be held").expect("it runs");
+            Behind::new(held, sent)
+        };
+        assert!(behind("1/2").is_given_up(REPLICA_MAX));
+        assert!(!behind("1/2").is_given_up(REPLICA_MAX / 2), "it may be slow");
+        assert!(!behind("1/1").is_given_up(REPLICA_MAX), "it has sent more since");
+        let ended = behind("1/2");
+        drop(walsender);
+        assert!(!ended.is_given_up(REPLICA_MAX));
+    }
+}

@@ -1,0 +1,147 @@
+//! The lock of a Unix socket that an earlier server left, with a pid that is another's by now, or with
+//! none: PostgreSQL takes any live process of its account for the one that made it, refuses an empty
+//! lock always, and does not start.
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::process::{Pid, test_kill_process};
+
+use crate::postgres::Server;
+use crate::postgres::conf::files::ConfFiles;
+use crate::postgres::process::backends::is_server;
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::problem::Problem;
+
+/// Default directories of the socket: PostgreSQL's own and Debian's.
+const DEFAULT_DIRS: &str = "/tmp, /var/run/postgresql";
+/// Time in which a server that starts has surely written its pid into the lock.
+const BEGINS_MAX: Duration = Duration::from_secs(1);
+
+impl Server {
+    /// Removes locks in the socket directories of `files` that name this data directory and a
+    /// process that is no server of PostgreSQL. Blocks.
+    ///
+    /// # Errors
+    /// A lock could not be read or removed.
+    pub(crate) fn remove_stale_socket_locks(&self, files: &ConfFiles) -> Result<(), Problem> {
+        let conf = files.postgresql_conf.as_deref().unwrap_or_default();
+        let named = setting_in(conf, "unix_socket_directories");
+        let dirs = named.as_deref().unwrap_or(DEFAULT_DIRS).split(',');
+        // A relative one begins at the data directory.
+        for dir in dirs.map(|dir| self.data_dir.join(dir.trim().trim_matches('"'))) {
+            let socket = dir.join(format!(".s.PGSQL.{}", self.connection.port));
+            self.remove_stale_socket_lock(&socket)?;
+        }
+        Ok(())
+    }
+
+    fn remove_stale_socket_lock(&self, socket: &Path) -> Result<(), Problem> {
+        let lock = socket.with_extension(format!("{}.lock", self.connection.port));
+        let Some(text) = self.files().read(&lock)? else { return Ok(()) };
+        if text.is_empty() {
+            return self.remove_empty_lock(&lock);
+        }
+        // An unreadable lock is left to PostgreSQL, which says what is wrong with it.
+        let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
+        let alive = Pid::from_raw(file.pid).is_some_and(|pid| test_kill_process(pid).is_ok());
+        // In the data directory it may be the leader's, by a copy or a rewind.
+        let is_inside = socket.parent().is_some_and(|dir| dir == self.data_dir);
+        let ours = is_inside || Path::new(&file.data_dir) == self.data_dir;
+        if !alive || !ours || is_server(file.pid)? {
+            return Ok(());
+        }
+        tracing::info!(
+            lock = %lock.display(),
+            pid = file.pid,
+            "removes the lock of a socket: its server has ended, and its pid is another program's"
+        );
+        self.files().remove(&lock)?;
+        self.files().remove(socket)
+    }
+
+    /// A server that is killed at its start can leave it without a pid, and PostgreSQL then refuses every
+    /// start. One that begins just now fills it at once.
+    fn remove_empty_lock(&self, lock: &Path) -> Result<(), Problem> {
+        std::thread::sleep(BEGINS_MAX);
+        if self.files().read(lock)?.is_none_or(|text| !text.is_empty()) {
+            return Ok(());
+        }
+        tracing::info!(lock = %lock.display(), "removes the empty lock of a socket");
+        self.files().remove(lock)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::Connection;
+    use crate::postgres::testing::Process;
+
+    /// PostgreSQL itself judges every other lock.
+    #[test]
+    fn only_a_lock_whose_pid_went_to_another_program_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let conf = Some(format!("unix_socket_directories = '\"{}\"'\n", dir.path().display()));
+        let files = ConfFiles { postgresql_conf: conf, ..ConfFiles::default() };
+        let [socket, lock] = ["", ".lock"].map(|end| dir.path().join(format!(".s.PGSQL.0{end}")));
+        let stays = |pid: i32, data_dir: &Path| {
+            std::fs::write(&socket, "").expect("written");
+            std::fs::write(&lock, format!("{pid}\n{}\n", data_dir.display())).expect("written");
+            server.remove_stale_socket_locks(&files).expect("they can be seen");
+            assert_eq!(socket.exists(), lock.exists());
+            lock.exists()
+        };
+        let running = Process::start(&server, "postgres", "");
+        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let (pid, own) = (other.id().cast_signed(), server.data_dir.as_path());
+        assert!(stays(pid, dir.path()), "another server's");
+        assert!(stays(running.pid(), own) && stays(i32::MAX, own));
+        assert!(!stays(pid, own));
+        let files = ConfFiles {
+            postgresql_conf: Some("unix_socket_directories = '.'\n".into()),
+            ..ConfFiles::default()
+        };
+        let copied = own.join(".s.PGSQL.0.lock");
+        std::fs::write(&copied, format!("{pid}\n/the/leaders\n")).expect("written");
+        server.remove_stale_socket_locks(&files).expect("they can be seen");
+        assert!(!copied.exists(), "a copy has brought it along");
+        other.kill().and_then(|()| other.wait()).expect("it ends");
+    }
+
+    /// One that begins just now writes its pid at once: without its lock, two would share a socket.
+    #[test]
+    fn only_a_lock_that_stays_empty_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let stays = |text: &str| {
+            let lock = dir.path().join(format!("lock{}", text.len()));
+            std::fs::write(&lock, text).expect("written");
+            server.remove_empty_lock(&lock).expect("it can be seen");
+            lock.exists()
+        };
+        let seen = std::thread::scope(|scope| {
+            let looks = ["", "7\n"].map(|text| scope.spawn(move || stays(text)));
+            looks.map(|look| look.join().expect("it ends"))
+        });
+        assert_eq!(seen, [false, true]);
+    }
+
+    /// PostgreSQL's own place, where the configuration names none.
+    #[test]
+    fn a_stale_lock_in_the_usual_place_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let connection = Connection { port: 9, ..Connection::default() };
+        let server = Server { connection, ..Server::example(dir.path()) };
+        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        let lock = Path::new("/tmp/.s.PGSQL.9.lock");
+        let text = format!("{}\n{}\n", other.id(), server.data_dir.display());
+        std::fs::write(lock, text).expect("no server has that port");
+        server.remove_stale_socket_locks(&ConfFiles::default()).expect("they can be seen");
+        let stays = lock.exists();
+        std::fs::remove_file(lock).ok();
+        other.kill().and_then(|()| other.wait()).expect("it ends");
+        assert!(!stays);
+    }
+}

@@ -1,0 +1,315 @@
+//! Starting the postmaster: directly, in a session of its own, so that it outlives the daemon.
+mod stale_state;
+
+use std::fs::OpenOptions;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::process::Command;
+use tokio::sync::watch;
+
+use super::server_log::COLLECTED;
+use crate::os::environment::{clean_environment, without_other_logins};
+use crate::os::procfs::{self, blocking};
+use crate::postgres::Server;
+use crate::postgres::client::error::Refusal;
+use crate::postgres::client::session::Session;
+use crate::postgres::conf::files::ConfFiles;
+use crate::postgres::datadir::inspect::Presence;
+use crate::postgres::process::pidfd::Hold;
+use surus_pure::postgres::postmaster_pid::Status;
+use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::settings::directories;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The state in which a start counts as done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ready {
+    /// PostgreSQL accepts connections, or is a standby that accepts none (hot_standby off).
+    Accepting,
+    /// PostgreSQL is out of recovery.
+    ReadWrite,
+    /// The postmaster has read its configuration and runs; recovery may take hours more.
+    LeaseStatus,
+}
+
+/// Pause between two polls of a starting server.
+const STEP: Duration = Duration::from_millis(10);
+/// Time for the children of a postmaster that failed to start: on a busy machine they may stand still for seconds.
+const CHILDREN_END: Duration = Duration::from_secs(5);
+/// The setting that names the directories of sockets.
+const SOCKETS: &str = "unix_socket_directories";
+/// Those that distributions build into PostgreSQL.
+const BUILT_IN: [&str; 2] = ["/var/run/postgresql", "/run/postgresql"];
+
+impl Server {
+    /// Writes the configuration files and starts PostgreSQL; returns the postmaster's pid once it
+    /// is `ready`.
+    ///
+    /// After `timeout` the error says that the server goes on; it is left running.
+    pub async fn start(
+        &self,
+        files: &ConfFiles,
+        timeout: Duration,
+        ready: Ready,
+    ) -> Result<i32, Problem> {
+        let begun = Instant::now();
+        let (server, wanted) = (self.clone(), files.clone());
+        let log_start = self.held.changing(move || server.prepare_start(&wanted)).await??;
+        for dir in BUILT_IN {
+            self.make_built_in_dir(files, Path::new(dir)).await;
+        }
+        let (pid, exit) = self.launch(files)?;
+        let server = self.clone();
+        if let Err(problem) = blocking(move || server.note_own(pid)).await? {
+            // It runs: a failed start would say that it does not.
+            tracing::warn!(
+                %problem,
+                "the next life of this daemon takes this server for a foreign one"
+            );
+        }
+        loop {
+            let ended = exit.borrow().clone();
+            if let Some(code) = ended {
+                self.children_end().await;
+                return Err(problem!(
+                    "PostgreSQL did not start ({code}){}",
+                    self.log_since(log_start)
+                ));
+            }
+            if self.is_ready(pid, ready).await? {
+                return Ok(pid);
+            }
+            if begun.elapsed() > timeout {
+                let said = self.log_since(log_start);
+                return Err(problem!(
+                    "PostgreSQL is not ready after {timeout:?}, and goes on{said}"
+                ));
+            }
+            tokio::time::sleep(STEP).await;
+        }
+    }
+
+    /// Waits for the children of a postmaster that has ended, for a moment: its logging collector is the last to
+    /// end, and writes until then.
+    async fn children_end(&self) {
+        let deadline = Instant::now() + CHILDREN_END;
+        loop {
+            let server = self.clone();
+            let left = blocking(move || server.presence()).await.and_then(|left| left);
+            if left.is_ok_and(|left| left == Presence::default()) || Instant::now() > deadline {
+                return;
+            }
+            tokio::time::sleep(STEP).await;
+        }
+    }
+
+    /// Waits until a postmaster that runs already is `ready`.
+    ///
+    /// # Errors
+    /// It ended, or is a standby that is to accept writes.
+    pub async fn await_ready(&self, held: &Hold, ready: Ready) -> Result<(), Problem> {
+        while !self.is_ready(held.pid, ready).await? {
+            if held.is_ended() {
+                let log = self.log_path();
+                return Err(problem!("PostgreSQL ended while it started: see {}", log.display()));
+            }
+            let (server, signal) = (self.clone(), self.data_dir.join("standby.signal"));
+            let standby = blocking(move || server.files().is_there(&signal)).await??;
+            if standby && ready == Ready::ReadWrite {
+                return Err("PostgreSQL runs already, as a standby".into());
+            }
+            tokio::time::sleep(STEP).await;
+        }
+        Ok(())
+    }
+
+    fn prepare_start(&self, files: &ConfFiles) -> Result<u64, Problem> {
+        if let Some(pid) = self.presence()?.postmaster {
+            return Err(problem!(
+                "PostgreSQL already runs as process {pid} on {}",
+                self.data_dir.display()
+            ));
+        }
+        self.refuse_alone()?;
+        self.end_orphans()?;
+        self.remove_stale_lock()?;
+        self.remove_stale_socket_locks(files)?;
+        self.make_named_dirs(files);
+        self.return_links();
+        self.note_locations();
+        // What a copy had begun to fill before may be another cluster's by the time of the next one.
+        self.forget_tablespaces()?;
+        self.close_to_others(files.postgresql_conf.as_deref().unwrap_or_default());
+        self.write_conf_files(files)?;
+        if let Err(problem) = self.return_tls_files() {
+            tracing::warn!(%problem, "the certificate here may be another server's");
+        }
+        let skipped = self.remove_skipped()?;
+        if !skipped.is_empty() {
+            tracing::info!(?skipped, "takes back timelines of a promotion that did not come about");
+        }
+        if let Err(problem) = self.withdraw_all() {
+            tracing::warn!(%problem, "PostgreSQL may archive no WAL until its archive takes a history");
+        }
+        self.shorten_log()?;
+        // PostgreSQL does so itself, unless it fails before: it names the log of an earlier start.
+        self.files().remove(&self.data_dir.join(COLLECTED))?;
+        Ok(self.log_bytes())
+    }
+
+    /// Creates missing directories that the settings name. The daemon's own start knows too little of
+    /// them: the dynamic configuration changes, and /run is emptied by others. One that cannot be
+    /// made is left to PostgreSQL, which may do without it. Blocks.
+    fn make_named_dirs(&self, files: &ConfFiles) {
+        let conf = files.postgresql_conf.as_deref().unwrap_or_default();
+        let tell = |name: &str, dir: &Path, made: io::Result<()>| {
+            if let Err(error) = made {
+                let shown = dir.display();
+                tracing::warn!(%error, "postgresql.parameters.{name}: {shown} cannot be made");
+            }
+        };
+        for name in [SOCKETS, "stats_temp_directory"] {
+            let named = setting_in(conf, name).unwrap_or_default();
+            directories(&named).for_each(|dir| tell(name, dir, self.files().make_dir(dir)));
+        }
+        // Of the log's directory PostgreSQL makes the last part alone, which other accounts cannot enter, and does not
+        // start without the others.
+        let log = PathBuf::from(setting_in(conf, "log_directory").unwrap_or_default());
+        if log.is_absolute() {
+            tell("log_directory", &log, self.files().make_dir_like(&log, &self.data_dir));
+        }
+    }
+
+    /// Creates a built-in directory of sockets where it is missing and PostgreSQL uses it: a boot empties /run. Others
+    /// that its own files alone name are left to it: its account writes them, and root would give it any place.
+    /// Precondition: the files are written.
+    async fn make_built_in_dir(&self, files: &ConfFiles, dir: &Path) {
+        let conf = files.postgresql_conf.as_deref().unwrap_or_default();
+        if dir.exists() || setting_in(conf, SOCKETS).is_some() {
+            return;
+        }
+        let used = self.configured(SOCKETS).await.unwrap_or_default();
+        if directories(&used).any(|used| used == dir) {
+            let (server, place) = (self.clone(), dir.to_owned());
+            let made = blocking(move || server.files().make_dir(&place)).await;
+            if let Err(problem) = made.and_then(|made| made.context(dir.display())) {
+                tracing::warn!(%problem, "{SOCKETS}: a directory cannot be made");
+            }
+        }
+    }
+
+    fn launch(&self, files: &ConfFiles) -> Result<(i32, watch::Receiver<Option<String>>), Problem> {
+        let mut child = self
+            .postmaster(files)?
+            .spawn()
+            .context(format_args!("could not start {}", self.bin_dir.display()))?;
+        let pid = child.id().ok_or("PostgreSQL ended before it began")? as i32;
+        if let Err(problem) = self.hold_child(pid) {
+            // A server that cannot be held could not be stopped for certain either.
+            let _ = child.start_kill();
+            return Err(problem);
+        }
+        let (tell, exit) = watch::channel(None);
+        // Reaps it whenever it ends, long after this start.
+        tokio::spawn(async move {
+            let ended = child.wait().await;
+            let text = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
+            let _ = tell.send(Some(text));
+        });
+        Ok((pid, exit))
+    }
+
+    /// Holds a child that is not reaped yet, so that no other process can have its pid.
+    fn hold_child(&self, pid: i32) -> Result<(), Problem> {
+        let held = Hold::open(pid).context("could not hold PostgreSQL")?;
+        held.into_iter().for_each(|hold| self.held.set(Arc::new(hold)));
+        Ok(())
+    }
+
+    fn postmaster(&self, files: &ConfFiles) -> Result<Command, Problem> {
+        let log = self.open_log(OpenOptions::new().create(true).append(true).mode(0o600));
+        let log = log
+            .context(format_args!("could not open {} for PostgreSQL", self.log_path().display()))?;
+        let again = log.try_clone().context("no file descriptor")?;
+        let mut command = Command::new(self.program("postgres"));
+        command.arg("-D").arg(&self.data_dir);
+        // A file that ours includes may name another: a distribution's names the cluster it made.
+        command.arg(format!("--data_directory={}", self.data_dir.display()));
+        command.args(self.conf_argument());
+        command.args(&files.arguments).current_dir("/");
+        command.stdin(Stdio::null()).stdout(log).stderr(again);
+        clean_environment(command.as_std_mut(), self.run_as.as_ref());
+        if files.postgresql_conf.as_ref().is_some_and(|text| text.contains("passfile=")) {
+            without_other_logins(command.as_std_mut());
+        }
+        // Where a unit protects the daemon from the kernel's killer, the postmaster is, too, but not
+        // its sessions (PostgreSQL's manual, "Linux Memory Overcommit").
+        command.env("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj");
+        let run_as = self.run_as.clone();
+        // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
+        unsafe {
+            command.pre_exec(move || {
+                rustix::process::setsid()?;
+                run_as.as_ref().map_or(Ok(()), crate::os::account::Account::assume)
+            });
+        }
+        Ok(command)
+    }
+
+    async fn is_ready(&self, pid: i32, ready: Ready) -> Result<bool, Problem> {
+        let server = self.clone();
+        let status = blocking(move || {
+            let file = server.pid_file().ok().flatten();
+            file.filter(|file| file.pid == pid).and_then(|file| file.status)
+        })
+        .await?;
+        match status {
+            Some(_) if ready == Ready::LeaseStatus => Ok(true),
+            Some(Status::Standby) => Ok(ready == Ready::Accepting),
+            Some(Status::Ready) => Ok(self.answers(ready).await),
+            _ => Ok(false),
+        }
+    }
+
+    async fn answers(&self, ready: Ready) -> bool {
+        match Session::open(&self.connection, "Surus start").await {
+            // It is up; a refused login is reported where the login is needed.
+            Err(Refusal::Denied(_)) if ready == Ready::Accepting => true,
+            // Logins are checked after recovery or in hot standby: the control file shows which.
+            Err(Refusal::Denied(_)) => self.control().await.is_ok_and(|at| at.out_of_recovery()),
+            Err(Refusal::NotThere(_) | Refusal::Failed(_)) => false,
+            Ok(_) if ready == Ready::Accepting => true,
+            Ok(session) => {
+                let answer = session.value("SELECT pg_catalog.pg_is_in_recovery()").await;
+                answer.is_ok_and(|value| value.as_deref() == Some("f"))
+            }
+        }
+    }
+
+    /// Notes for later lives of the daemon that Surus started this postmaster.
+    fn note_own(&self, pid: i32) -> Result<(), Problem> {
+        let note = procfs::identity(pid)?.unwrap_or_default();
+        self.files().write_note(&self.own_note(), &note)
+    }
+
+    /// True when the live process `pid` is the postmaster that Surus started last. Blocks.
+    ///
+    /// # Errors
+    /// It cannot be determined.
+    pub fn is_our_own(&self, pid: i32) -> Result<bool, Problem> {
+        let note = self.files().read(&self.own_note())?;
+        Ok(note.is_some() && note == procfs::identity(pid)?)
+    }
+
+    pub(crate) fn own_note(&self) -> PathBuf {
+        self.state_dir.join("postmaster.own")
+    }
+}
+
+#[cfg(test)]
+mod tests;

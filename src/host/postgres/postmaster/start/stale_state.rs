@@ -1,0 +1,58 @@
+//! Processes and the lock file of a killed server, which would keep PostgreSQL from starting.
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+
+use super::STEP;
+use crate::os::procfs;
+use crate::postgres::Server;
+use crate::postgres::datadir::inspect::Presence;
+use surus_pure::postgres::postmaster_pid;
+use surus_pure::problem::Problem;
+
+/// Time for orphans of a killed postmaster to obey SIGQUIT.
+const ORPHANS_QUIT: Duration = Duration::from_secs(1);
+const ORPHANS_KILL: Duration = Duration::from_secs(10);
+
+impl Server {
+    /// Ends backends whose postmaster has ended; returns their number. Blocks until none is left.
+    pub fn end_orphans(&self) -> Result<usize, Problem> {
+        let find = || {
+            let presence = self.presence()?;
+            Ok(if presence.postmaster.is_some() { Vec::new() } else { presence.others })
+        };
+        let mut found: Result<Vec<i32>, Problem> = find();
+        for pid in found.iter().flatten() {
+            if let Some(pid) = Pid::from_raw(*pid) {
+                let _ = rustix::process::kill_process(pid, Signal::QUIT);
+            }
+        }
+        let orphans = found.as_ref().map_or(0, Vec::len);
+        let deadline = Instant::now() + ORPHANS_QUIT;
+        while !found.is_ok_and(|left| left.is_empty()) && Instant::now() < deadline {
+            std::thread::sleep(STEP);
+            found = find();
+        }
+        procfs::kill_all(find, false, ORPHANS_KILL)?;
+        self.held.forget_ended();
+        Ok(orphans)
+    }
+
+    /// Removes a lock file whose pid belongs to another program now, or that is empty, as a server
+    /// leaves it that was killed at its start: both would keep PostgreSQL from starting.
+    pub(super) fn remove_stale_lock(&self) -> Result<(), Problem> {
+        let lock = self.data_dir.join("postmaster.pid");
+        let Some(text) = self.files().read(&lock)? else { return Ok(()) };
+        if text.is_empty() && self.presence()? == Presence::default() {
+            return self.files().remove(&lock);
+        }
+        // An unreadable lock is left to PostgreSQL, which says what is wrong with it.
+        let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
+        let alive = Pid::from_raw(file.pid)
+            .is_some_and(|pid| rustix::process::test_kill_process(pid).is_ok());
+        if alive && !self.place(None)?.holds(file.pid)? {
+            return self.files().remove(&lock);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,302 @@
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use super::*;
+use crate::postgres::testing::{Process, refusing, with_programs};
+use surus_pure::postgres::history::NO_WAY;
+
+/// They were made at the daemon's start alone: after `edit-config` a restart found none.
+#[test]
+fn directories_that_the_settings_name_are_there_at_a_start() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names = ["run/one", "run/other", "statistics", "log/of/ours"];
+    let named = names.map(|name| dir.path().join(name));
+    let [one, other, statistics, log] = named.each_ref().map(|path| path.display().to_string());
+    let conf = format!(
+        "unix_socket_directories = '{one}, \"{other}\", @abstract'\n\
+             stats_temp_directory = '{statistics}'\nlog_directory = '{log}'\n"
+    );
+    let files = ConfFiles { postgresql_conf: Some(conf), ..ConfFiles::default() };
+    fs::write(server.log_path(), "of before").expect("written");
+    fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o750)).expect("ours");
+    assert_eq!(server.prepare_start(&files), Ok(9), "where the log of this start begins");
+    assert!(named.iter().all(|path| path.is_dir()));
+    let mode = fs::metadata(&named[3]).expect("it is there").permissions().mode();
+    assert_eq!(mode & 0o777, 0o750, "statements of clients are in the log");
+}
+
+/// PostgreSQL did not start in a container without /run/postgresql. Source: kiasaki/docker-alpine-postgres#33,
+/// stellar/quickstart#17.
+#[tokio::test]
+async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [used, other] = ["run/used", "run/other"].map(|name| dir.path().join(name));
+    let script = format!("[ $2 = unix_socket_directories ] && echo '{}, /tmp'", used.display());
+    let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
+    let named = Some(String::from("unix_socket_directories = '/tmp'\n"));
+    let named = ConfFiles { postgresql_conf: named, ..ConfFiles::default() };
+    server.make_built_in_dir(&named, &used).await;
+    assert!(!used.exists(), "the operator has named others");
+    for built_in in [&used, &other] {
+        server.make_built_in_dir(&ConfFiles::default(), built_in).await;
+    }
+    assert!(used.is_dir() && !other.exists());
+}
+
+/// The next boot may come without the disk of the data directory.
+#[test]
+fn a_start_notes_where_the_cluster_lies() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert!(dir.path().join("locations").exists());
+}
+
+/// The next copy would remove them, and they may be another cluster's by then.
+#[test]
+fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, space) = (Server::example(dir.path()), dir.path().join("space"));
+    server.note_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    fs::create_dir_all(space.join("PG_15_1")).expect("mkdir");
+    server.clear_tablespaces().expect("nothing is noted");
+    assert!(space.join("PG_15_1").exists());
+}
+
+/// PostgreSQL refuses a directory that a mount has opened to its group.
+#[test]
+fn a_start_closes_the_data_directory_to_others() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let open = fs::Permissions::from_mode(0o770);
+    fs::set_permissions(&server.data_dir, open).expect("chmod");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    let meta = fs::metadata(&server.data_dir).expect("there");
+    assert_eq!(meta.permissions().mode() & 0o777, 0o750);
+}
+
+/// PostgreSQL would take the highest number for the newest timeline, and not start.
+#[test]
+fn a_start_takes_back_what_a_promotion_had_set_aside() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let set_aside = server.data_dir.join("pg_wal/00000002.history");
+    fs::write(&set_aside, NO_WAY).expect("written");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert!(!set_aside.exists());
+}
+
+/// PostgreSQL archives no WAL before it, and its library has refused it already.
+#[test]
+fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names = ["00000002.history", "00000003.history", "000000010000000000000001"];
+    for (name, note) in names.iter().zip(["", "surus\n", "surus\n"]) {
+        let waits = server.data_dir.join(format!("pg_wal/archive_status/{name}.ready"));
+        fs::write(waits, note).expect("written");
+    }
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert_eq!(server.waiting_for_archive(), Ok(vec![names[0].to_owned()]), "PostgreSQL's own");
+    assert!(server.data_dir.join(format!("pg_wal/archive_status/{}.done", names[2])).exists());
+}
+
+/// A rewind and a new copy leave the certificate of their source here, and none of the operator's links.
+#[tokio::test]
+async fn a_start_puts_back_what_is_this_servers_own() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let names = "case $2 in ssl_cert_file) echo server.crt;; ssl_key_file) echo ../key;; esac";
+    let server = with_programs(dir.path(), &[("postgres", names)]);
+    let [certificate, log] = ["server.crt", "log"].map(|name| server.data_dir.join(name));
+    let logs = dir.path().join("logs");
+    fs::write(&certificate, "its own").expect("written");
+    fs::create_dir(&logs).and_then(|()| symlink(&logs, &log)).expect("a link");
+    server.keep_own().await;
+    fs::write(&certificate, "the source's").expect("written");
+    fs::remove_file(&log).expect("it was made");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert!(log.is_symlink());
+    assert_eq!(fs::read_to_string(certificate).expect("it is there"), "its own");
+}
+
+/// They hold its memory, and write on.
+#[test]
+fn a_start_ends_what_a_killed_server_has_left() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let mut session = Process::start(&server, "postgres: demo: boss", "");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert!(!session.runs());
+}
+
+/// PostgreSQL refuses every start beside it.
+#[test]
+fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let lock = server.data_dir.join("postmaster.pid");
+    fs::write(&lock, "").expect("written");
+    server.prepare_start(&ConfFiles::default()).expect("it can be started");
+    assert!(!lock.exists());
+}
+
+/// The walreceiver would send the password of the environment, which is a backup tool's.
+#[test]
+fn a_standby_logs_in_with_its_password_file_alone() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let removes = |conninfo: &str| {
+        let conf = format!("primary_conninfo = '{conninfo}'\n");
+        let files = ConfFiles { postgresql_conf: Some(conf), ..ConfFiles::default() };
+        let command = server.postmaster(&files).expect("a command");
+        let mut changed = command.as_std().get_envs();
+        changed.any(|(name, value)| name == "PGPASSWORD" && value.is_none())
+    };
+    assert!(removes("user=rep passfile=/p") && !removes("user=rep"));
+}
+
+/// A file that ours includes may name the cluster that a distribution has made.
+#[test]
+fn a_server_is_told_its_data_directory_by_an_argument() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let command = server.postmaster(&ConfFiles::default()).expect("a command");
+    let wanted = format!("--data_directory={}", server.data_dir.display());
+    assert!(command.as_std().get_args().any(|argument| argument == wanted.as_str()));
+}
+
+/// Where a unit protects the daemon from the kernel's killer, PostgreSQL's sessions would be spared, too.
+#[test]
+fn sessions_are_not_protected_with_their_server() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let command = Server::example(dir.path()).postmaster(&ConfFiles::default());
+    let command = command.expect("a command");
+    let mut given = command.as_std().get_envs();
+    assert!(given.any(|(name, value)| name == "PG_OOM_ADJUST_FILE" && value.is_some()));
+}
+
+/// It never accepts writes, and the start that is resumed would never end.
+#[tokio::test]
+async fn a_standby_is_not_waited_for_as_a_primary() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+    let running = Process::start(&server, "postgres", "");
+    let held = Hold::open(running.pid()).expect("it can be held").expect("it runs");
+    let waits = server.await_ready(&held, Ready::ReadWrite);
+    let ended = tokio::time::timeout(Duration::from_secs(30), waits).await.expect("it ends");
+    let refused = ended.expect_err("it is a standby");
+    assert!(refused.says("as a standby"), "{refused}");
+}
+
+/// PostgreSQL itself judges a lock that may be another server's.
+#[test]
+fn only_a_lock_that_no_server_holds_is_removed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let lock = server.data_dir.join("postmaster.pid");
+    let stays = |text: String| {
+        fs::write(&lock, text).expect("written");
+        server.remove_stale_lock().expect("it can be seen");
+        lock.exists()
+    };
+    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    assert!(!stays(String::new()) && !stays(format!("{}\n", other.id())));
+    assert!(stays(format!("{}\n", i32::MAX)), "nobody has that pid");
+    other.kill().and_then(|()| other.wait()).expect("it ends");
+    let running = Process::start(&server, "postgres: demo: checkpointer", "");
+    assert!(stays(String::new()) && stays(format!("{}\n", running.pid())));
+}
+
+/// They hold the memory of their server, and would write on beside the next one.
+#[test]
+fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let at = |name: String| server.data_dir.join(name);
+    let begin = |number: i32| {
+        let script = format!("trap 'kill $!; exit 0' QUIT; sleep 60 & echo > ready{number}; wait");
+        Process::start(&server, "postgres: demo: walwriter", &script)
+    };
+    let mut children = [1, 2].map(begin);
+    let postmaster = Process::start(&server, "postgres", "");
+    let is_ready = |number| at(format!("ready{number}")).exists();
+    // A shell that begins `sleep` is two of its name for a moment.
+    while !(is_ready(1) && is_ready(2) && server.presence().is_ok_and(|it| it.others.len() == 2)) {
+        std::thread::sleep(STEP);
+    }
+    assert_eq!(server.end_orphans(), Ok(0));
+    assert!(children.iter_mut().all(Process::runs));
+    drop(postmaster);
+    assert_eq!(server.end_orphans(), Ok(2));
+    assert!(children.iter_mut().all(Process::ends_well), "a signal has ended one");
+}
+
+#[test]
+fn a_server_is_our_own_if_surus_started_it_last() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
+    assert_eq!([one.pid(), i32::MAX].map(|pid| server.is_our_own(pid)), [Ok(false), Ok(false)]);
+    server.note_own(one.pid()).expect("noted");
+    assert_eq!([&one, &other].map(|it| server.is_our_own(it.pid())), [Ok(true), Ok(false)]);
+}
+
+/// One that refuses our login is up, but may be a standby: only its control file tells.
+#[tokio::test]
+async fn a_server_is_ready_by_its_lock_and_its_answer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server { connection: refusing("28000").await, ..Server::example(dir.path()) };
+    let lock = server.data_dir.join("postmaster.pid");
+    let looks = async |status: &str, pid: i32| {
+        fs::write(&lock, format!("7\n/data\n1\n5432\n\n\n\n{status}\n")).expect("written");
+        let mut seen = Vec::new();
+        for ready in [Ready::Accepting, Ready::ReadWrite, Ready::LeaseStatus] {
+            seen.push(server.is_ready(pid, ready).await.expect("a look"));
+        }
+        seen
+    };
+    assert_eq!(looks("standby", 7).await, [true, false, true]);
+    assert_eq!(looks("ready", 7).await, [true, false, true]);
+    assert_eq!(looks("starting", 7).await, [false, false, true]);
+    assert_eq!(looks("ready", 8).await, [false; 3], "the lock is another's");
+}
+
+/// The reason of an earlier failure would be told for this one, and a log without bounds grows on.
+#[test]
+fn a_start_leaves_the_logs_of_earlier_ones_behind() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let collected = server.data_dir.join(COLLECTED);
+    fs::write(&collected, "stderr log/of-before\n").expect("written");
+    let log = fs::File::create(server.log_path()).expect("created");
+    log.set_len(17 << 20).expect("a file with a hole");
+    assert_eq!(server.prepare_start(&ConfFiles::default()), Ok(0));
+    assert!(!collected.exists());
+}
+
+/// A cluster that was moved away since, and that an operator started to read it, would be ended as one of ours.
+#[tokio::test]
+async fn the_place_of_a_server_that_has_ended_is_forgotten() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let running = Process::start(&server, "postgres", "");
+    assert!(server.hold_postmaster().await.is_ok_and(|held| held.is_some()));
+    drop(running);
+    assert!(server.held.dir().is_some(), "its children may still work there");
+    assert_eq!(server.end_orphans(), Ok(0));
+    assert!(server.held.dir().is_none());
+}
+
+/// The logging collector writes the reason, and is the last to end.
+#[tokio::test]
+async fn the_reason_of_a_failed_start_may_come_after_its_end() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let script = "cd \"$2\"; (sleep 1.5; echo 'FATAL:  the reason' >&2) & exit 1";
+    let server = with_programs(dir.path(), &[("postgres", script)]);
+    let (files, long) = (ConfFiles::default(), Duration::from_secs(30));
+    let failed = server.start(&files, long, Ready::Accepting).await.expect_err("it ended");
+    assert!(failed.says("the reason"), "{failed}");
+}

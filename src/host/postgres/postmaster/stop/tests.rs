@@ -1,0 +1,195 @@
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use super::*;
+use crate::postgres::process::backends::is_working;
+use crate::postgres::testing::Process;
+
+/// A server that could not be seen for a moment is stopped all the same.
+#[tokio::test]
+async fn a_search_that_failed_is_repeated() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let link = dir.path().join("link");
+    std::os::unix::fs::symlink(&link, &link).expect("a link that leads nowhere");
+    let server = Server { data_dir: link.clone(), ..Server::example(dir.path()) };
+    assert!(server.hold_postmaster().await.is_err());
+    let mends = async {
+        tokio::time::sleep(3 * LOOK_PAUSE).await;
+        std::fs::remove_file(&link).and_then(|()| std::fs::create_dir(&link)).expect("mended");
+    };
+    let (seen, ()) = tokio::join!(server.look_until_seen(), mends);
+    assert!(seen.is_ok_and(|found| found.is_none()));
+}
+
+#[tokio::test]
+async fn a_server_that_has_ended_needs_no_signal() {
+    let mut ended = Command::new("sleep").arg("60").spawn().expect("it runs");
+    let hold = Hold::open(ended.id().cast_signed()).expect("it can be held").expect("it runs");
+    ended.kill().and_then(|()| ended.wait()).expect("it ends");
+    assert_eq!(signal(&hold, Signal::INT), Ok(()));
+}
+
+/// A service manager may do that.
+#[tokio::test]
+async fn a_server_that_is_started_again_during_its_stop_is_stopped_too() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    // Where the first one is slow to obey, it is killed, too.
+    let script = "trap '' QUIT; trap '../postgres -c \"sleep 60; true\" & exit' INT\n\
+        sleep 60 & echo > ready; wait";
+    let _first = Process::start(&server, "postgres", script);
+    while !server.data_dir.join("ready").exists() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let short = Some(Duration::from_millis(300));
+    let stopped = server.stop(StopMode::Fast, short).await.expect("both are stopped");
+    assert_eq!(stopped.by, StoppedBy::Kill, "the second one takes no other signal");
+    assert_eq!(server.presence(), Ok(Presence::default()));
+}
+
+#[tokio::test]
+async fn programs_of_an_earlier_life_are_ended_and_counted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let mut left = ["one", "other"].map(|_| {
+        let mut program = Command::new("sleep");
+        program.arg("60").env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1");
+        program.process_group(0).spawn().expect("it runs")
+    });
+    let mark = format!("{}={}", procfs::MARK, dir.path().display());
+    // The kernel shows no environment of a program that is just beginning.
+    while !procfs::carriers(&mark).is_ok_and(|both| both.len() == 2) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(server.kill_leftovers().await, Ok(2));
+    assert!(left.iter_mut().all(|one| one.wait().is_ok_and(|status| !status.success())));
+}
+
+/// A server that runs this script as its postmaster, once that has set its traps.
+async fn running(dir: &std::path::Path, traps: &str) -> (Server, Process) {
+    let server = Server::example(dir);
+    let script = format!("{traps}; echo > ready; while :; do sleep 0.01; done");
+    let postmaster = Process::start(&server, "postgres", &script);
+    while !server.data_dir.join("ready").exists() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    (server, postmaster)
+}
+
+/// Upon SIGTERM it would wait for its clients, which go on writing.
+#[tokio::test]
+async fn a_fast_stop_waits_for_no_client() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, _postmaster) = running(dir.path(), "trap '' TERM; trap 'exit' INT").await;
+    let long = Some(Duration::from_secs(30));
+    let stopped = server.stop(StopMode::Fast, long).await.expect("it obeys");
+    assert_eq!(stopped.by, StoppedBy::Fast);
+}
+
+/// The lease ends meanwhile.
+#[tokio::test]
+async fn a_server_that_does_not_obey_is_killed_in_time() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, _postmaster) = running(dir.path(), "trap '' QUIT").await;
+    let begun = Instant::now();
+    let short = Some(Duration::from_millis(100));
+    let stopped = server.stop(StopMode::Immediate, short).await.expect("it is killed");
+    assert_eq!(stopped.by, StoppedBy::Kill);
+    assert!(begun.elapsed() < IMMEDIATE_MAX);
+}
+
+/// An archive_command that ignores SIGQUIT held up a switchover for four seconds more.
+/// Source: patroni/patroni#1905.
+#[test]
+fn what_is_left_of_a_server_that_has_shut_down_is_ended_soon() {
+    let long = Duration::from_secs(30);
+    let time = |state: &str| {
+        let control = Control { state: state.into(), ..Control::default() };
+        time_to_end(&control, long)
+    };
+    assert_eq!([time("shut down"), time("shutting down")], [LEFT_MAX, long]);
+}
+
+/// It would archive the file later, when that holds something else.
+#[tokio::test]
+async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let traps = "trap '' QUIT; sleep 60 & echo $! > command";
+    let (server, _postmaster) = running(dir.path(), traps).await;
+    let text = std::fs::read_to_string(server.data_dir.join("command")).expect("it was begun");
+    let command = Hold::open(text.trim().parse().expect("a process")).expect("it can be held");
+    let short = Some(Duration::from_millis(100));
+    server.stop(StopMode::Immediate, short).await.expect("it is killed");
+    assert!(command.expect("it runs").ended_within(Duration::from_secs(30)).await);
+}
+
+/// It was not there yet when the stop began.
+#[tokio::test]
+async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let traps = "trap 'sleep 60 & echo $! > command' QUIT";
+    let (server, _postmaster) = running(dir.path(), traps).await;
+    server.stop(StopMode::Immediate, None).await.expect("it is killed");
+    let text = std::fs::read_to_string(server.data_dir.join("command")).expect("it was begun");
+    let command =
+        Hold::open(text.trim().parse().expect("a process")).expect("it can be looked for");
+    if let Some(command) = command {
+        assert!(command.ended_within(Duration::from_secs(20)).await);
+    }
+}
+
+/// `timeout` gives an archive_command a group of its own, which no signal of PostgreSQL's reaches; and the shell that
+/// has begun it, which would show whose it is, ends with the server.
+#[tokio::test]
+async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let shell = "sh -c 'setsid sleep 60 & echo $! > command; wait' &";
+    let obeys = "trap 'kill -9 $!; exit' QUIT; echo > ready; wait";
+    let (server, _postmaster) = running(dir.path(), &format!("{shell}\n{obeys}")).await;
+    let command = loop {
+        let text = std::fs::read_to_string(server.data_dir.join("command")).unwrap_or_default();
+        if text.ends_with('\n') {
+            break text.trim().parse().expect("a process");
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    };
+    let stopped = server.stop(StopMode::Immediate, None).await.expect("it obeys");
+    assert_eq!(stopped.by, StoppedBy::Immediate);
+    while is_working(command) != Ok(false) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Its directory may be moved at any time after that. Promise P1.
+#[tokio::test]
+async fn a_server_that_was_found_once_is_held() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let running = Process::start(&server, "postgres", "");
+    assert!(server.hold_postmaster().await.is_ok_and(|found| found.is_some()));
+    std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
+    assert_eq!(server.presence().map(|found| found.postmaster), Ok(Some(running.pid())));
+}
+
+/// `su` and `sudo` clean the environment, and what they run would go on in a directory that is being filled anew.
+#[tokio::test]
+async fn a_program_without_its_mark_is_ended_with_its_group() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let mut program = Command::new("sh");
+    program.args(["-c", "env -i sleep 60 & echo $! > child; wait"]).current_dir(dir.path());
+    program.env(procfs::MARK, dir.path()).env(procfs::LIFE, "1-1").process_group(0);
+    let mut program = program.spawn().expect("it runs");
+    let child = loop {
+        let text = std::fs::read_to_string(dir.path().join("child")).unwrap_or_default();
+        let name = std::fs::read_to_string(format!("/proc/{}/comm", text.trim()));
+        if text.ends_with('\n') && name.is_ok_and(|name| name == "sleep\n") {
+            break text.trim().parse().expect("a process");
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    };
+    let child = Hold::open(child).expect("it can be held").expect("it runs");
+    assert!(server.kill_leftovers().await.is_ok());
+    program.wait().expect("it is our child");
+    assert!(child.ended_within(Duration::from_secs(30)).await);
+}

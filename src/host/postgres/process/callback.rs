@@ -1,0 +1,277 @@
+//! Callbacks: the operator's scripts, started and never waited for.
+//!
+//! One runs at a time: a newer one kills the older one with everything it started, and `on_reload`
+//! has a lane of its own, as in Patroni. Where the operator prefers it, all of them wait for each
+//! other instead. How one ends is only logged, and shown in the dump; what it left in the background lives on.
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use tokio::task::JoinHandle;
+
+use super::command::{Program, quoted};
+use crate::os::account::Account;
+use crate::os::clock;
+
+/// Time after which the log names a callback that others have to wait for.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Occasion of a callback; its text is the first argument of the script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    OnStart,
+    OnStop,
+    OnRestart,
+    OnReload,
+    OnRoleChange,
+}
+
+impl Action {
+    pub fn text(self) -> &'static str {
+        match self {
+            Action::OnStart => "on_start",
+            Action::OnStop => "on_stop",
+            Action::OnRestart => "on_restart",
+            Action::OnReload => "on_reload",
+            Action::OnRoleChange => "on_role_change",
+        }
+    }
+}
+
+/// One callback: its occasion, the operator's command, and what the script is told.
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    pub action: Action,
+    /// Its words; action, role and scope are added.
+    pub command: &'a str,
+    /// The role of PostgreSQL, in Patroni's words.
+    pub role: &'a str,
+    /// Name of the cluster.
+    pub scope: &'a str,
+    /// Number of the newest lease, for `SURUS_EPOCH`: a script can tell that it comes late.
+    pub epoch: u64,
+    /// Name of the leader, for `SURUS_LEADER`; empty: there is none.
+    pub leader: &'a str,
+    /// It waits for those before it; else it ends the one that runs.
+    pub waits: bool,
+}
+
+/// Runs callbacks; running ones are killed when this is dropped.
+pub struct Callbacks {
+    state_dir: PathBuf,
+    run_as: Option<Account>,
+    running: Option<JoinHandle<()>>,
+    reloading: Option<JoinHandle<()>>,
+    queue: Arc<Mutex<Queue>>,
+    ends: Ends,
+    /// [`PATIENCE`], or less in a test.
+    patience: Duration,
+}
+
+/// The last end of each kind of callback.
+type Ends = Arc<Mutex<BTreeMap<&'static str, Ended>>>;
+
+/// The end of a callback, for the dump: without its output, which may tell a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Ended {
+    /// Wall clock, ISO 8601.
+    pub at: String,
+    /// Its exit code; `None`: it could not be run.
+    pub code: Option<i32>,
+    /// Its duration in ms.
+    pub took_ms: u64,
+}
+
+/// Callbacks that wait for their turn, at most one of each kind.
+#[derive(Default)]
+struct Queue {
+    waiting: Vec<(Action, Program)>,
+    /// A task takes them one by one.
+    is_served: bool,
+}
+
+impl Callbacks {
+    pub fn new(state_dir: PathBuf, run_as: Option<Account>) -> Callbacks {
+        let (running, reloading, queue, ends) = (None, None, Arc::default(), Arc::default());
+        Callbacks { state_dir, run_as, running, reloading, queue, ends, patience: PATIENCE }
+    }
+
+    /// The last end of each kind, by its text. One that a newer one has ended is not among them.
+    pub fn ends(&self) -> BTreeMap<&'static str, Ended> {
+        lock(&self.ends).clone()
+    }
+
+    /// Starts the command, or has it wait for its turn; returns at once. Call on a reactor thread
+    /// that lives as long as the daemon.
+    pub fn call(&mut self, call: &Call) {
+        // Scripts get a promotion in progress as a primary.
+        let role = if call.role == "promoted" { "primary" } else { call.role };
+        let program = Program::from_words(call.command, &self.state_dir, self.run_as.as_ref());
+        match program {
+            Ok(program) => {
+                let program = program
+                    .args([call.action.text(), role, call.scope])
+                    .leaves_background()
+                    .env("SURUS_EPOCH", call.epoch.to_string())
+                    .env("SURUS_LEADER", call.leader);
+                if call.waits {
+                    self.enqueue(call.action, program);
+                } else {
+                    self.replace(call.action, program);
+                }
+            }
+            Err(error) => tracing::error!("callback {}: {error}", call.action.text()),
+        }
+    }
+
+    /// The tasks of the callbacks that run or wait for their turn; a later call no longer ends them.
+    pub fn take_running(&mut self) -> Vec<JoinHandle<()>> {
+        self.running.take().into_iter().chain(self.reloading.take()).collect()
+    }
+
+    fn replace(&mut self, action: Action, program: Program) {
+        *lock(&self.queue) = Queue::default();
+        let on_reload = action == Action::OnReload;
+        let lane = if on_reload { &mut self.reloading } else { &mut self.running };
+        let older = lane.take();
+        // At once: it might take one that waits from now on, and end with it.
+        if let Some(older) = &older {
+            older.abort();
+        }
+        let ends = self.ends.clone();
+        *lane = Some(tokio::spawn(async move {
+            if let Some(older) = older {
+                // Its group is dead when this returns.
+                let _ = older.await;
+            }
+            run(action, program, &ends).await;
+        }));
+    }
+
+    /// One of the same kind that still waits is out of date.
+    fn enqueue(&mut self, action: Action, program: Program) {
+        let mut queue = lock(&self.queue);
+        queue.waiting.retain(|(other, _)| *other != action);
+        queue.waiting.push((action, program));
+        if std::mem::replace(&mut queue.is_served, true) {
+            return;
+        }
+        let (queue, older, patience) = (self.queue.clone(), self.running.take(), self.patience);
+        let ends = self.ends.clone();
+        self.running = Some(tokio::spawn(async move {
+            if let Some(older) = older {
+                let _ = older.await;
+            }
+            while let Some((action, program)) = next(&queue) {
+                run_in_turn(action, program, patience, &ends).await;
+            }
+        }));
+    }
+}
+
+fn next(queue: &Mutex<Queue>) -> Option<(Action, Program)> {
+    let mut queue = lock(queue);
+    let first = (!queue.waiting.is_empty()).then(|| queue.waiting.remove(0));
+    queue.is_served = first.is_some();
+    first
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Drop for Callbacks {
+    fn drop(&mut self) {
+        for lane in [&self.running, &self.reloading].into_iter().flatten() {
+            lane.abort();
+        }
+    }
+}
+
+/// Runs a callback for whose end later ones wait; one that takes long is told of once.
+async fn run_in_turn(action: Action, program: Program, patience: Duration, ends: &Ends) {
+    let mut running = pin!(run(action, program, ends));
+    if tokio::time::timeout(patience, running.as_mut()).await.is_err() {
+        tracing::warn!(
+            "callback {} still runs after {patience:?}, and later ones wait for its end \
+             (postgresql.callbacks_mode: queue)",
+            action.text()
+        );
+        running.await;
+    }
+}
+
+async fn run(action: Action, program: Program, ends: &Ends) {
+    let (name, begun) = (action.text(), Instant::now());
+    let ended = program.run_any(&mut |_, _| true).await;
+    let took = begun.elapsed();
+    let code = ended.as_ref().ok().map(|output| output.code);
+    let took_ms = took.as_millis() as u64;
+    lock(ends).insert(name, Ended { at: clock::wall(), code, took_ms });
+    match ended {
+        Ok(output) if output.code == 0 => {
+            let said = Some(&output.tail[..]).filter(|tail| !tail.is_empty());
+            let said = said.map(quoted).unwrap_or_default();
+            tracing::info!(?took, "callback {name} ended well{said}");
+        }
+        Ok(output) => {
+            let said = quoted(&output.tail);
+            tracing::warn!(?took, "callback {name} ended with exit code {}{said}", output.code);
+        }
+        Err(error) => tracing::warn!(?took, "callback {name}: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The address of the leader is not moved, and the log has to say why.
+    #[tokio::test]
+    async fn a_callback_that_holds_up_later_ones_is_named_once() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = tempfile::NamedTempFile::new().expect("a file");
+        let lines = tracing_subscriber::fmt().with_writer(log.reopen().expect("opened")).finish();
+        let _logs = tracing::subscriber::set_default(lines);
+        let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
+        callbacks.patience = Duration::from_millis(20);
+        let until_named = "until grep -q 'still runs'";
+        let slow = format!("sh -c \"{until_named} {}; do sleep 0.01; done\"", log.path().display());
+        for (action, command) in [(Action::OnStart, &*slow), (Action::OnStop, "echo moved #3")] {
+            let (role, scope, leader) = ("replica", "demo", "n1");
+            callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits: true });
+        }
+        for running in callbacks.take_running() {
+            running.await.expect("all have had their turn");
+        }
+        let told = std::fs::read_to_string(log.path()).expect("read");
+        assert_eq!(told.matches("callback on_start still runs after 20ms").count(), 1, "{told}");
+        assert!(told.contains("callback on_stop ended well"), "{told}");
+        assert!(told.contains("moved #3 on_stop replica demo"), "{told}");
+    }
+
+    /// The mode can be changed at any time: what is out of date does not run, and all later ones do.
+    #[tokio::test]
+    async fn a_callback_that_ends_others_ends_those_that_wait() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let note = dir.path().join("note");
+        let mut callbacks = Callbacks::new(dir.path().to_owned(), None);
+        for (action, word, waits) in [
+            (Action::OnStart, "one", true),
+            (Action::OnStop, "two", true),
+            (Action::OnRoleChange, "three", false),
+            (Action::OnStart, "four", true),
+        ] {
+            let command = &format!("sh -c 'echo {word} >> {}'", note.display());
+            let (role, scope, leader) = ("replica", "demo", "n1");
+            callbacks.call(&Call { action, command, role, scope, epoch: 1, leader, waits });
+        }
+        for running in callbacks.take_running() {
+            running.await.expect("all have had their turn");
+        }
+        assert_eq!(std::fs::read_to_string(&note).expect("written"), "three\nfour\n");
+    }
+}

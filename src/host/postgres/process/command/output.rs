@@ -1,0 +1,198 @@
+//! The output of a program: its lines as they arrive, and the part of them that is kept.
+use std::collections::VecDeque;
+use std::io;
+use std::os::fd::AsFd;
+
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+
+use crate::log::redact;
+use surus_pure::problem::{Problem, problem};
+
+/// Lines kept for the error sentence.
+pub const TAIL_LINES: usize = 20;
+/// Standard output kept for parsing, in bytes.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// Exit code and output of a program.
+#[derive(Clone, Debug, Default)]
+pub struct Output {
+    /// Exit code, 0 for success; a negative number is the signal that killed it.
+    pub code: i32,
+    /// Standard output, line ends as `\n`; lines after the first MiB are left out.
+    pub stdout: String,
+    /// The last lines: of standard output first, then of standard error; each oldest first.
+    pub tail: Vec<String>,
+    /// Number of lines of `tail` that are of standard error.
+    tail_errors: usize,
+}
+
+/// The stream of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stream {
+    Stdout,
+    Stderr,
+}
+
+/// Called with every line, passwords hidden; false keeps it out of the tail.
+pub type OnLine<'a> = &'a mut (dyn FnMut(Stream, &str) -> bool + Send);
+
+impl Output {
+    /// The output, unless the program `name` ended with another exit code than 0.
+    pub fn successful(self, name: &str) -> Result<Output, Problem> {
+        match self.code {
+            0 => Ok(self),
+            code => Err(problem!("{name} {}{}", ending(code), quoted(&self.tail))),
+        }
+    }
+
+    pub(super) fn take(&mut self, stream: Stream, line: &str, on_line: OnLine<'_>) {
+        if stream == Stream::Stdout && self.stdout.len() < OUTPUT_BYTES_MAX {
+            self.stdout.push_str(line);
+            self.stdout.push('\n');
+        }
+        // Listeners log the line or show it over REST; so is the tail.
+        let Some(line) = redact::shown(line) else { return };
+        if !on_line(stream, &line) || line.trim().is_empty() {
+            return;
+        }
+        // A flood on standard output must not wash away what went wrong.
+        let at = match stream {
+            Stream::Stdout => self.tail.len() - self.tail_errors,
+            Stream::Stderr => self.tail.len(),
+        };
+        self.tail.insert(at, line.chars().take(500).collect());
+        self.tail_errors += usize::from(stream == Stream::Stderr);
+        if self.tail.len() > TAIL_LINES {
+            self.tail.remove(0);
+            self.tail_errors = self.tail_errors.min(TAIL_LINES);
+        }
+    }
+}
+
+/// Lines of a pipe, ended by `\n` or `\r`.
+pub(super) struct Lines<R> {
+    reader: Option<BufReader<R>>,
+    partial: Vec<u8>,
+    ready: VecDeque<String>,
+    /// Bytes that are still read; `None`: all, until the pipe is closed.
+    bytes_left: Option<usize>,
+    /// There are no more.
+    pub(super) done: bool,
+}
+
+impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
+    /// Ends the lines with what has been written so far, though the pipe stays open.
+    ///
+    /// # Errors
+    /// The kernel does not say how much that is.
+    pub(super) fn end_after_present(&mut self) -> io::Result<()> {
+        let Some(reader) = &self.reader else { return Ok(()) };
+        let in_pipe = rustix::io::ioctl_fionread(reader.get_ref())?;
+        self.bytes_left = Some(reader.buffer().len() + in_pipe as usize);
+        Ok(())
+    }
+
+    /// Reads until the pipe is closed or fails, and keeps nothing.
+    pub(super) async fn drain(&mut self) {
+        (self.bytes_left, self.done) = (None, self.reader.is_none());
+        while !self.done && self.next().await.is_ok() {
+            self.ready.clear();
+        }
+    }
+
+    pub(super) fn new(pipe: Option<R>) -> Self {
+        let (done, reader) = (pipe.is_none(), pipe.map(BufReader::new));
+        Lines { reader, partial: vec![], ready: VecDeque::new(), bytes_left: None, done }
+    }
+
+    /// The next line; `None` when there is none yet or no more. Safe to cancel.
+    ///
+    /// # Errors
+    /// The pipe cannot be read. That is not its end: there may be more.
+    pub(super) async fn next(&mut self) -> io::Result<Option<String>> {
+        if let Some(line) = self.ready.pop_front() {
+            return Ok(Some(line));
+        }
+        let Some(reader) = self.reader.as_mut() else { return Ok(None) };
+        let bytes = match self.bytes_left {
+            Some(0) => &[],
+            _ => reader.fill_buf().await?,
+        };
+        if bytes.is_empty() {
+            self.done = true;
+            let rest = std::mem::take(&mut self.partial);
+            return Ok((!rest.is_empty()).then(|| text(&rest)));
+        }
+        for byte in bytes {
+            if matches!(byte, b'\n' | b'\r') {
+                self.ready.push_back(text(&self.partial));
+                self.partial.clear();
+            } else if self.partial.len() < OUTPUT_BYTES_MAX {
+                self.partial.push(*byte);
+            }
+        }
+        let len = bytes.len();
+        reader.consume(len);
+        self.bytes_left = self.bytes_left.map(|left| left.saturating_sub(len));
+        Ok(self.ready.pop_front())
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn ending(code: i32) -> String {
+    if code < 0 {
+        format!("was killed by signal {}", -code)
+    } else {
+        format!("ended with exit code {code}")
+    }
+}
+
+/// The tail as the second half of a sentence.
+pub fn quoted(tail: &[String]) -> String {
+    if tail.is_empty() { " and said nothing".into() } else { format!(": {}", tail.join(" | ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_output_does_not_wash_away_the_errors() {
+        let (mut output, last) = (Output::default(), TAIL_LINES - 1);
+        for number in 0..TAIL_LINES {
+            output.take(Stream::Stderr, &format!("error {number}"), &mut |_, _| true);
+        }
+        for _ in 0..2 * TAIL_LINES {
+            output.take(Stream::Stdout, "at work", &mut |_, _| true);
+        }
+        assert_eq!((output.tail.len(), &*output.tail[0]), (TAIL_LINES, "error 0"));
+        output.take(Stream::Stderr, "the end", &mut |_, _| true);
+        assert_eq!((&*output.tail[0], &*output.tail[last]), ("error 1", "the end"));
+    }
+
+    /// Output that is cut off would be parsed as if it were whole.
+    #[tokio::test]
+    async fn a_pipe_that_cannot_be_read_has_not_ended() {
+        let directory = tokio::fs::File::open("/").await.expect("it opens");
+        let mut lines = Lines::new(Some(directory));
+        assert!(lines.end_after_present().is_err());
+        assert!(lines.next().await.is_err() && !lines.done);
+    }
+
+    /// Lines are logged, and the tail is shown by REST.
+    #[test]
+    fn secrets_in_the_output_are_neither_told_nor_kept() {
+        let (mut output, mut told) = (Output::default(), Vec::new());
+        for line in ["STATEMENT:  ALTER ROLE app PASSWORD 'one'", "host=h password=two"] {
+            output.take(Stream::Stderr, line, &mut |_, line| {
+                told.push(line.to_owned());
+                true
+            });
+        }
+        assert_eq!(told, ["host=h password=<secret>"]);
+        assert_eq!(output.tail, told);
+    }
+}

@@ -1,0 +1,104 @@
+use std::sync::Mutex;
+
+use super::*;
+use crate::postgres::testing::Process;
+use crate::postgres::{Connection, Server};
+
+fn hold(pid: i32) -> Arc<Hold> {
+    Arc::new(Hold::open(pid).expect("it can be held").expect("it runs"))
+}
+
+/// The next daemon holds the postmaster that this one held, and takes no other process for it.
+#[tokio::test]
+async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let next_life = || Held::noted_in(dir.path());
+    let held = next_life();
+    let postmaster = Process::start(&server, "postgres", "");
+    let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let (pid, unrelated) = (postmaster.pid(), other.id().cast_signed());
+    held.set(hold(unrelated));
+    assert_eq!(next_life().noted(), Ok(None), "it is no server");
+    held.set(hold(pid));
+    assert_eq!(next_life().noted(), Ok(Some(pid)));
+    assert_eq!(held.dir(), DirId::of(&server.data_dir).ok());
+
+    assert_eq!(next_life().is_promoted(pid), Ok(false));
+    held.note_promotion(pid).expect("noted");
+    let promoted = [pid, unrelated].map(|pid| next_life().is_promoted(pid));
+    assert_eq!(promoted, [Ok(true), Ok(false)]);
+    other.kill().and_then(|()| other.wait()).expect("it ends");
+
+    held.forget_ended();
+    let last = held.alive().expect("it lives, and is held");
+    last.signal(Signal::KILL).expect("it can be ended");
+    last.ended().await;
+    assert_eq!((held.alive().is_none(), next_life().noted()), (true, Ok(None)), "a zombie");
+    assert!(held.dir().is_some(), "its children stay there");
+    held.forget_ended();
+    assert_eq!(held.dir(), None);
+}
+
+#[tokio::test]
+async fn another_postmaster_is_noticed_and_no_other_moment() {
+    let (held, own) = (Held::default(), hold(std::process::id().cast_signed()));
+    let changed = |limit| tokio::time::timeout(limit, held.changed());
+    assert!(changed(Duration::from_millis(50)).await.is_err());
+    let sets = async { held.set(own) };
+    let (noticed, ()) = tokio::join!(changed(Duration::from_secs(10)), sets);
+    assert!(noticed.is_ok());
+}
+
+/// A thread cannot be cancelled: it goes on clearing a directory that the next copy fills.
+#[tokio::test]
+async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
+    let (held, done) = (Held::default(), Arc::new(Mutex::new(Vec::new())));
+    let note = |what: &'static str| {
+        let done = done.clone();
+        move || done.lock().expect("not poisoned").push(what)
+    };
+    let (end, ended) = std::sync::mpsc::channel::<()>();
+    let first = note("first");
+    let slow = held.changing(move || {
+        ended.recv().expect("it is told to end");
+        first();
+    });
+    let cancelled = tokio::time::timeout(Duration::from_millis(20), slow).await;
+    assert!(cancelled.is_err());
+    let ends = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        end.send(()).expect("it still waits");
+    };
+    let (second, ()) = tokio::join!(held.changing(note("second")), ends);
+    second.expect("it ends");
+    assert_eq!(*done.lock().expect("not poisoned"), ["first", "second"]);
+}
+
+/// Housekeeping and operations write them at the same time.
+#[test]
+fn files_that_were_begun_earlier_are_older() {
+    let held = Held::default();
+    let (first, second) = (held.begin_files(), held.begin_files());
+    assert!(!held.has_newer_files(first));
+    held.note_files(second);
+    held.note_files(first);
+    assert!(held.has_newer_files(first) && !held.has_newer_files(second));
+    assert!(!held.has_newer_files(0), "files without a number are never old");
+}
+
+/// The next life of the daemon would take the new primary for a standby, and disarm its guard. Promise P1.
+#[tokio::test]
+async fn no_order_to_promote_is_given_that_cannot_be_noted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
+    let held = Held::noted_in(&dir.path().join("absent"));
+    let server = Server { connection, held, ..Server::example(dir.path()) };
+    let mut running = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    server.held.set(hold(running.id().cast_signed()));
+    let refused = server.promote(Duration::from_secs(30)).await.expect_err("it is not noted");
+    let lives = running.try_wait().is_ok_and(|ended| ended.is_none());
+    running.kill().and_then(|()| running.wait()).expect("it ends");
+    assert!(refused.says("could not write"), "{refused}");
+    assert!(lives && !server.data_dir.join("promote").exists());
+}

@@ -1,0 +1,351 @@
+//! Filling the data directory with a copy, and checking the result.
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use super::initdb::option_name;
+use super::progress::{CopyProgress, Meter, News, OnNews};
+use crate::os::procfs::blocking;
+use crate::postgres::datadir::external_dirs;
+use crate::postgres::datadir::inspect::{COPIED, Presence};
+use crate::postgres::datadir::remove::{STAGING, make_data_dir};
+use crate::postgres::process::command::{Output, Stream};
+use crate::postgres::{Server, TOOL_TIMEOUT};
+use surus_pure::config::option::BASEBACKUP_FORBIDDEN;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::progress;
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, problem};
+
+/// Time for which a copy is looked at again that cannot be looked at.
+const LOOK_MAX: Duration = Duration::from_secs(60);
+/// Pause between two of these looks.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+
+/// The server to copy from.
+#[derive(Clone, Debug, Default)]
+pub struct Remote {
+    /// libpq keyword/value text without a password.
+    pub conninfo: String,
+    /// Passfile lines with the password; empty where none is needed.
+    pub passfile: String,
+    /// The places of its tablespaces; empty where they are not known.
+    pub tablespaces: Vec<PathBuf>,
+}
+
+/// One call of a replica method.
+#[derive(Clone, Debug)]
+pub struct Call<'a> {
+    /// Name of the method; marks the directory while it is unfinished.
+    pub name: &'a str,
+    /// Command line before the arguments, split like a shell does.
+    pub command: &'a str,
+    /// Further arguments, one each.
+    pub arguments: Vec<String>,
+    /// The method may use the data that lie in the directory; otherwise it must be empty.
+    pub keep_data: bool,
+}
+
+impl Server {
+    /// pg_basebackup into the empty data directory. Unknown options are refused before anything
+    /// is touched; the copy counts as unfinished until a server runs on it.
+    pub async fn basebackup(
+        &self,
+        from: &Remote,
+        options: &[String],
+        on_news: OnNews<'_>,
+    ) -> Result<(), Problem> {
+        let options = self.basebackup_options(options).await?;
+        self.write_passfile(&from.passfile).await?;
+        let target = self.begin_fill("basebackup").await?;
+        let options = self.with_own_waldir(options).await?;
+        let mut program = self
+            .tool("pg_basebackup")
+            .arg(format!("--pgdata={}", target.path.display()))
+            .args(["--wal-method=stream", "--no-password", "--progress"])
+            .arg(format!("--dbname={}", from.conninfo))
+            .args(options.clone());
+        if let Some((name, path)) = self.passfile_env(&from.passfile) {
+            program = program.env(name, path);
+        }
+        let (server, there, major) = (self.clone(), from.tablespaces.clone(), self.major().await?);
+        let mapped_by = options.clone();
+        blocking(move || server.note_tablespaces(&there, &mapped_by, major)).await??;
+        let mut meter = Meter::default();
+        let copied = program
+            .run_with(&mut |stream, line| match progress::parse(line) {
+                Some(seen) if stream == Stream::Stderr => {
+                    let read = meter.read(seen.bytes_done, seen.bytes_total);
+                    on_news(News::Bytes(CopyProgress { is_received: seen.is_received(), ..read }));
+                    false
+                }
+                _ => {
+                    on_news(News::Said(line.to_owned()));
+                    true
+                }
+            })
+            .await;
+        let server = self.clone();
+        match copied {
+            Ok(_) => {
+                // First: they are reached by links now, and a note that stays would have them removed later.
+                blocking(move || server.forget_tablespaces()).await??;
+                self.end_copy(target).await
+            }
+            Err(problem) => {
+                if problem.to_string().contains("is not empty") {
+                    // Somebody else has filled it since the look.
+                    blocking(move || server.forget_tablespaces()).await??;
+                }
+                Err(problem)
+            }
+        }
+    }
+
+    /// Checks that pg_basebackup knows these options, and that the `waldir` they name is free.
+    pub async fn check_basebackup(&self, options: &[String]) -> Result<(), Problem> {
+        self.basebackup_options(options).await?;
+        let waldir = options.iter().rev().find_map(|option| option.strip_prefix("--waldir="));
+        let Some(waldir) = waldir.map(PathBuf::from) else { return Ok(()) };
+        let server = self.clone();
+        blocking(move || server.waldir_is_free(&waldir)).await?
+    }
+
+    /// Refuses a waldir that holds anything but the WAL of the data directory that is to be
+    /// replaced, or was emptied by hand, or of a copy that was interrupted.
+    fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
+        let held = self.files().entries(waldir)?;
+        let real = self.files().at(waldir, || std::fs::canonicalize(waldir)).unwrap_or_default();
+        let mut outside = external_dirs::outside(self.files(), &self.data_dir, None)?;
+        outside.extend(external_dirs::outside(self.files(), &self.data_dir.join(STAGING), None)?);
+        let ours = outside.iter().find(|outside| outside.wal && outside.target == real);
+        let left = self.left_behind()?;
+        let strange = held.iter().find(|path| {
+            let name = path.file_name().unwrap_or_default();
+            let is_ours =
+                ours.is_some_and(|ours| ours.ours.iter().any(|own| own.file_name() == Some(name)));
+            !is_ours && !left.contains(&real.join(name))
+        });
+        match strange {
+            None => Ok(()),
+            Some(path) => Err(problem!(
+                "postgresql.basebackup: waldir {} is not empty (it holds {}): empty it, or name \
+                 another directory",
+                waldir.display(),
+                path.file_name().unwrap_or_default().to_string_lossy()
+            )),
+        }
+    }
+
+    async fn basebackup_options(&self, options: &[String]) -> Result<Vec<String>, Problem> {
+        let known = self.options_of("pg_basebackup").await?;
+        let unpacks = self.version().await?.has(Feature::SERVER_COMPRESSION);
+        let mut wanted = Vec::new();
+        for option in options {
+            let name = option_name(option);
+            if BASEBACKUP_FORBIDDEN.contains(&name) {
+                tracing::error!("postgresql.basebackup: `--{name}` is set by Surus and left out");
+            } else if name == "compress" && !(unpacks && option.contains("=server")) {
+                tracing::error!(
+                    "postgresql.basebackup: `{option}` is left out: a data directory is compressed \
+                     on its way only by the server (`compress: server-gzip`), from PostgreSQL 15 on"
+                );
+            } else if known.contains(name) {
+                wanted.push(option.clone());
+            } else {
+                return Err(problem!(
+                    "postgresql.basebackup: pg_basebackup knows no `--{name}`: remove it"
+                ));
+            }
+        }
+        let set = |name: &str| wanted.iter().any(|option| option_name(option) == name);
+        if !set("checkpoint") {
+            wanted.push("--checkpoint=fast".into());
+        }
+        Ok(wanted)
+    }
+
+    /// Long options that a tool's `--help` lists.
+    pub async fn options_of(&self, tool: &str) -> Result<BTreeSet<String>, Problem> {
+        let output = self.tool(tool).arg("--help").timeout(TOOL_TIMEOUT).run().await?;
+        Ok(long_options(&output.stdout))
+    }
+
+    /// Runs a configured replica method. Check its result with [`Server::verify_copy`].
+    pub async fn run_method(
+        &self,
+        call: &Call<'_>,
+        from: &Remote,
+        on_news: OnNews<'_>,
+    ) -> Result<Output, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let mut program = self.script(call.command)?.args(call.arguments.clone());
+        if let Some((name, path)) = self.passfile_env(&from.passfile) {
+            program = program.env(name, path);
+        }
+        if !call.keep_data && !self.is_empty_now().await? {
+            return Err(problem!("{} is not empty", self.data_dir.display()));
+        }
+        if call.keep_data {
+            let server = self.clone();
+            blocking(move || server.keeps_nothing_inside()).await??;
+        }
+        self.keep_tls_files().await;
+        let absent = self.data_dir_is_left_absent(call.keep_data).await?;
+        let target = self.begin_restore(call.name).await?;
+        if call.keep_data {
+            // Left by a server that was killed; tools take it for a running one.
+            let server = self.clone();
+            blocking(move || server.remove_dead_lock()).await??;
+        }
+        let ended = program
+            .run_with(&mut |_, line| {
+                on_news(News::Said(line.to_owned()));
+                true
+            })
+            .await;
+        if ended.is_err() {
+            self.make_absent_data_dir().await;
+        }
+        let output = ended?;
+        self.take_over_made(absent).await?;
+        self.restore_ended(target, COPIED.to_owned()).await?;
+        Ok(output)
+    }
+
+    /// Leaves an absent data directory to the method, which creates it; returns true then. Where
+    /// its account may not create one, or one exists, or the method is one that works on what is
+    /// there (`keep_data`), the directory is prepared as for PostgreSQL.
+    async fn data_dir_is_left_absent(&self, keep_data: bool) -> Result<bool, Problem> {
+        let absent = !keep_data && !self.files().is_there(&self.data_dir)?;
+        let parent = self.data_dir.parent().unwrap_or(Path::new("/"));
+        if absent && self.may_write(parent).await {
+            return Ok(true);
+        }
+        let server = self.clone();
+        blocking(move || {
+            server.refuse_running()?;
+            make_data_dir(&server.data_dir, server.run_as.as_ref())
+        })
+        .await??;
+        Ok(false)
+    }
+
+    /// Gives the directory that the method made the owner and mode that PostgreSQL demands; refuses
+    /// a new symbolic link.
+    async fn take_over_made(&self, absent: bool) -> Result<(), Problem> {
+        if absent && self.data_dir.is_symlink() {
+            return Err(problem!(
+                "{} became a symbolic link: make the link before, so that Surus knows what it guards",
+                self.data_dir.display()
+            ));
+        }
+        let server = self.clone();
+        blocking(move || match server.files().is_there(&server.data_dir)? {
+            true => make_data_dir(&server.data_dir, server.run_as.as_ref()),
+            false => Ok(()), // what it made is judged later
+        })
+        .await?
+    }
+
+    fn remove_dead_lock(&self) -> Result<(), Problem> {
+        match self.presence()? {
+            Presence { postmaster: None, others } if others.is_empty() => {
+                self.files().remove(&self.data_dir.join("postmaster.pid"))
+            }
+            _ => Err(problem!("PostgreSQL runs on {}", self.data_dir.display())),
+        }
+    }
+
+    async fn is_empty_now(&self) -> Result<bool, Problem> {
+        let server = self.clone();
+        let look = move || {
+            server.refuse_missing_disk()?;
+            server.files().is_empty(&server.data_dir)
+        };
+        blocking(look).await?
+    }
+
+    /// Checks that the directory holds a cluster of the binaries' version and of this system
+    /// identifier (`None`: any); returns its system identifier. While it cannot be looked at it is looked at again, for a
+    /// while: a refusal costs the copy, which may have taken hours.
+    pub async fn verify_copy(&self, system_identifier: Option<&str>) -> Result<String, Problem> {
+        let begun = Instant::now();
+        loop {
+            match self.judge_copy(system_identifier).await {
+                Err(problem) if begun.elapsed() < LOOK_MAX => {
+                    tracing::warn!(%problem, "the copy cannot be checked yet");
+                    tokio::time::sleep(LOOK_PAUSE).await;
+                }
+                judged => return judged?,
+            }
+        }
+    }
+
+    /// The verdict of [`Server::verify_copy`].
+    ///
+    /// # Errors
+    /// The copy cannot be looked at now, which says nothing of it.
+    async fn judge_copy(
+        &self,
+        system_identifier: Option<&str>,
+    ) -> Result<Result<String, Problem>, Problem> {
+        let major = self.major().await?;
+        let server = self.clone();
+        let read = move || server.files().read(&server.data_dir.join("PG_VERSION"));
+        let version = blocking(read).await??.unwrap_or_default();
+        if version.trim() != major.to_string() {
+            return Ok(Err(problem!(
+                "the copy's PG_VERSION is `{}`, the binaries are {major}",
+                version.trim()
+            )));
+        }
+        let control = match self.look_at_control().await? {
+            Ok(control) => control,
+            Err(problem) => return Ok(Err(problem)),
+        };
+        if let Err(problem) = self.recoverable(&control).await? {
+            return Ok(Err(problem));
+        }
+        Ok(match system_identifier {
+            Some(wanted) if wanted != control.system_identifier => Err(problem!(
+                "the copy is of cluster {}, this one is {wanted}: correct the source",
+                control.system_identifier
+            )),
+            _ => Ok(control.system_identifier),
+        })
+    }
+
+    /// Refuses a fresh copy of a running server without a backup_label: it would start, and be
+    /// corrupt.
+    ///
+    /// # Errors
+    /// It cannot be looked at.
+    async fn recoverable(&self, control: &Control) -> Result<Result<(), Problem>, Problem> {
+        let server = self.clone();
+        let (fresh, label) = blocking(move || {
+            let label = server.files().is_there(&server.data_dir.join("backup_label"))?;
+            Ok::<_, Problem>((server.unfinished()?.as_deref() == Some(COPIED), label))
+        })
+        .await??;
+        if !fresh || label || control.clean() {
+            return Ok(Ok(()));
+        }
+        Ok(Err(problem!(
+            "the copy has no backup_label, and its server was `{}` when it was made: it would be \
+             corrupt; let the method take a backup (pg_backup_start), or copy a stopped server",
+            control.state
+        )))
+    }
+}
+
+pub(crate) fn long_options(help: &str) -> BTreeSet<String> {
+    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    help.split_whitespace()
+        .filter_map(|word| word.strip_prefix("--"))
+        .map(|word| word.chars().take_while(|c| is_name(*c)).collect())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

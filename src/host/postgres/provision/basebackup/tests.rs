@@ -1,0 +1,174 @@
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use super::*;
+use crate::postgres::testing::{Process, control_data, with_programs};
+
+#[test]
+fn finds_long_options_in_help() {
+    let help = "  -D, --pgdata=DIRECTORY receive\n      --no-slot   x\n  -w, --no-password   y";
+    let options = long_options(help);
+    assert!(options.contains("pgdata") && options.contains("no-slot"));
+    assert!(options.contains("no-password") && !options.contains("slot"));
+}
+
+/// It would start, and be corrupt. Data on which a server has run recovers by itself.
+#[tokio::test]
+async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let label = server.data_dir.join("backup_label");
+    let recovers = async |state: &str| {
+        let control = Control { state: state.to_owned(), ..Control::default() };
+        server.recoverable(&control).await.expect("it can be seen").is_ok()
+    };
+    assert!(recovers("in production").await);
+    server.mark_unfinished(COPIED).expect("marked");
+    assert!(!recovers("in production").await && recovers("shut down").await);
+    fs::write(&label, "").expect("written");
+    assert!(recovers("in production").await);
+}
+
+/// It had taken hours, and was thrown away where pg_controldata found no memory once.
+#[tokio::test]
+async fn a_copy_that_could_not_be_looked_at_is_looked_at_again() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let seen = dir.path().join("seen");
+    let once = format!("test -e {0} || {{ touch {0}; kill -9 $$; }}", seen.display());
+    let control = format!("{once}\n{}", control_data("shut down"));
+    let version = "echo 'postgres (PostgreSQL) 16.1'";
+    let programs = [("postgres", version), ("pg_controldata", control.as_str())];
+    let server = with_programs(dir.path(), &programs);
+    fs::write(server.data_dir.join("PG_VERSION"), "16\n").expect("written");
+    assert_eq!(server.verify_copy(None).await, Ok("7000000000000000007".into()));
+    let refused = server.verify_copy(Some("7")).await.expect_err("another cluster's");
+    assert!(seen.exists() && refused.says("this one is 7"), "{refused}");
+}
+
+#[test]
+fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path().canonicalize().expect("it is there");
+    let (server, segment) = (Server::example(&home), "000000010000000000000001");
+    let [ours, theirs] = ["ours", "theirs"].map(|name| home.join(name));
+    for place in [&ours, &theirs] {
+        fs::create_dir(place).expect("mkdir");
+        fs::write(place.join(segment), "").expect("written");
+    }
+    let link = server.data_dir.join("pg_wal");
+    fs::remove_dir_all(&link).and_then(|()| symlink(&ours, &link)).expect("a link");
+    assert_eq!(server.waldir_is_free(&ours), Ok(()));
+    let refused = server.waldir_is_free(&theirs).expect_err("another cluster's");
+    assert!(refused.says(segment), "{refused}");
+    server.note_locations();
+    fs::remove_dir_all(&server.data_dir).expect("it was made");
+    assert_eq!(server.waldir_is_free(&ours), Ok(()), "a person has emptied the data directory");
+}
+
+/// pgBackRest does not make the directory that it restores into: the next method had its turn.
+#[tokio::test]
+async fn a_method_that_keeps_data_finds_its_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let command = format!("test -d {}", server.data_dir.display());
+    for (keep_data, finds_it) in [(true, true), (false, false), (false, true)] {
+        if finds_it == keep_data {
+            fs::remove_dir_all(&server.data_dir).expect("it was made");
+        }
+        let call = Call { name: "delta", command: &command, arguments: Vec::new(), keep_data };
+        let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        assert_eq!(ended.is_ok(), finds_it, "keep_data: {keep_data}");
+    }
+}
+
+/// The tool may not look, and mix a cluster with its copy. Promise P4.
+#[tokio::test]
+async fn a_method_restores_over_no_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let call = Call { name: "tool", command: "true", arguments: vec![], keep_data: false };
+    let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let refused = ended.expect_err("there is a pg_wal");
+    assert!(refused.says("is not empty"), "{refused}");
+    assert_eq!(server.unfinished(), Ok(None));
+}
+
+/// A backup that the tool compresses itself is no data directory.
+#[tokio::test]
+async fn options_that_would_leave_no_data_directory_are_left_out() {
+    let help = "echo ' --checkpoint=MODE --compress=METHOD --format=p|t --max-rate=RATE'";
+    for (major, unpacks) in [(14, false), (15, true)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let version = format!("echo 'postgres (PostgreSQL) {major}.1'");
+        let programs = [("pg_basebackup", help), ("postgres", version.as_str())];
+        let server = with_programs(dir.path(), &programs);
+        let packed = "--compress=server-gzip";
+        let given = ["--format=t", "--compress=9", packed, "--max-rate=1M"].map(String::from);
+        let options = server.basebackup_options(&given).await.expect("they are known");
+        let mut wanted = vec!["--max-rate=1M", "--checkpoint=fast"];
+        if unpacks {
+            wanted.insert(0, packed);
+        }
+        assert_eq!(options, wanted);
+        let spread = vec![String::from("--checkpoint=spread")];
+        assert_eq!(server.basebackup_options(&spread).await, Ok(spread));
+    }
+}
+
+/// A server that was killed leaves its lock; the guard knows a server by its working directory.
+#[tokio::test]
+async fn a_method_finds_no_lock_and_makes_no_link() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, real) = (Server::example(dir.path()), dir.path().join("real"));
+    let (data, lock) = (server.data_dir.clone(), server.data_dir.join("postmaster.pid"));
+    let run = async |command: String, keep_data: bool| {
+        let call = Call { name: "tool", command: &command, arguments: vec![], keep_data };
+        server.run_method(&call, &Remote::default(), &mut |_| {}).await.map(drop)
+    };
+    let looks = format!("test ! -e {}", lock.display());
+    fs::write(&lock, "7").expect("written");
+    let orphan = Process::start(&server, "postgres: demo: checkpointer", "");
+    let refused = run(looks.clone(), true).await.expect_err("it works there");
+    assert!(refused.says("PostgreSQL runs on") && lock.exists(), "{refused}");
+    drop(orphan);
+    assert_eq!(run(looks, true).await, Ok(()));
+
+    fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&real)).expect("begun anew");
+    let link = format!("ln -s {} {}", real.display(), data.display());
+    let refused = run(link, false).await.expect_err("another directory would be guarded");
+    assert!(refused.says("became a symbolic link"), "{refused}");
+    assert_eq!(run("true".into(), false).await, Ok(()), "it was one before");
+}
+
+/// pg_basebackup finds it so when it was filled after Surus had looked.
+#[tokio::test]
+async fn a_tablespace_that_was_in_use_is_not_removed() {
+    for (reason, stays) in [("exists but is not empty", true), ("lost its source", false)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let copies = format!("test $1 = --help || {{ echo 'it {reason}' >&2; exit 1; }}");
+        let version = "echo 'postgres (PostgreSQL) 15.1'";
+        let programs = [("pg_basebackup", copies.as_str()), ("postgres", version)];
+        let server = with_programs(dir.path(), &programs);
+        fs::remove_dir_all(&server.data_dir).expect("it was made");
+        let place = dir.path().join("tablespace");
+        let from = Remote { tablespaces: vec![place.clone()], ..Remote::default() };
+        server.basebackup(&from, &[], &mut |_| {}).await.expect_err("it fails");
+        fs::create_dir_all(place.join("PG_15_1")).expect("mkdir");
+        server.clear_tablespaces().expect("cleared");
+        assert_eq!(place.join("PG_15_1").exists(), stays, "{reason}");
+    }
+}
+
+/// A power cut would leave empty files in it, under a mark that says that they are whole.
+#[tokio::test]
+async fn a_copy_that_cannot_be_flushed_is_not_whole() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let spaces = server.data_dir.join("pg_tblspc");
+    let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
+    let call = Call { name: "tool", command: &command, arguments: vec![], keep_data: true };
+    let ended = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let refused = ended.expect_err("that link cannot be followed");
+    assert!(refused.says("could not look behind"), "{refused}");
+    assert_eq!(server.unfinished(), Ok(Some("tool".into())));
+}

@@ -1,0 +1,231 @@
+//! A new cluster: initdb or a custom method, and the script that finishes it.
+use std::path::Path;
+use std::time::Duration;
+
+use crate::os::procfs::{self, blocking, kill_all};
+use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
+use crate::postgres::process::command::{Output, Program};
+use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
+use crate::tls::libpq::keyword;
+use surus_pure::config::option::INITDB_FORBIDDEN;
+use surus_pure::config::{CustomMethod, Secret};
+use surus_pure::postgres::conninfo::conninfo;
+use surus_pure::problem::{Problem, problem};
+
+/// Environment variable that names one run of a method to all processes that it starts.
+const WORK: &str = "SURUS_WORK";
+/// PGOPTIONS of post_bootstrap: a script that loads data must not wait for standbys that do not
+/// exist yet, and writes whatever the cluster's parameters make of other sessions.
+pub const POST_BOOTSTRAP_OPTIONS: &str =
+    "-c synchronous_commit=local -c statement_timeout=0 -c default_transaction_read_only=off";
+const CHILDREN_END: Duration = Duration::from_secs(10);
+
+impl Server {
+    /// Creates an empty cluster. The data directory must be empty; until [`Server::seal`] it counts
+    /// as unfinished. `options` are ready arguments, `--name` or `--name=value`.
+    pub async fn begin_initdb(
+        &self,
+        options: &[String],
+        superuser: &str,
+        password: Option<&Secret>,
+    ) -> Result<Output, Problem> {
+        let known = self.options_of("initdb").await?;
+        for option in options {
+            let name = option_name(option);
+            if INITDB_FORBIDDEN.contains(&name) || !known.contains(name) {
+                return Err(problem!(
+                    "bootstrap.initdb: initdb cannot be given `--{name}`: remove it"
+                ));
+            }
+        }
+        let bootstrap_marker = BootstrapMarker::of_initdb();
+        let target = self.begin_fill(&bootstrap_marker.text()).await?;
+        let mut program = self.initdb_program().args(initdb_arguments(options, superuser));
+        if let Some(password) = password {
+            program = program.secret_arg("pwfile", &format!("{}\n", password.0))?;
+        }
+        let output = program.arg("-D").arg(&target.path).run().await?;
+        self.fill_ended(target, bootstrap_marker.at(Phase::Restored).text()).await?;
+        Ok(output)
+    }
+
+    /// initdb in the daemon's own locale: without an option the cluster gets its locale and encoding
+    /// from there, as by hand and with Patroni.
+    fn initdb_program(&self) -> Program {
+        Program::new(self.program("initdb"), &self.state_dir, self.run_as.as_ref())
+            .with_account_name()
+    }
+
+    /// As [`Server::begin_initdb`], and seals the cluster.
+    pub async fn initdb(
+        &self,
+        options: &[String],
+        superuser: &str,
+        password: Option<&Secret>,
+    ) -> Result<(), Problem> {
+        self.begin_initdb(options, superuser, password).await?;
+        self.seal().await
+    }
+
+    /// Runs a custom bootstrap method. Check its result with [`Server::verify_copy`].
+    pub async fn custom_bootstrap(
+        &self,
+        method: &CustomMethod,
+        scope: &str,
+    ) -> Result<Output, Problem> {
+        let bootstrap_marker = BootstrapMarker::of_method(method);
+        let word = format!("bootstrap {}", self.data_dir.display());
+        let program = self.script(&method.command)?.env(WORK, &word);
+        end_carriers(&word).await?;
+        let absent = !self.files().is_there(&self.data_dir)?;
+        let target = self.begin_restore(&bootstrap_marker.text()).await?;
+        let server = self.clone();
+        self.held.changing(move || server.set_made_conf_aside()).await??;
+        let ended = program.args(bootstrap_arguments(method, scope, &self.data_dir)).run().await;
+        end_carriers(&word).await?;
+        if ended.is_err() {
+            self.make_absent_data_dir().await;
+            let server = self.clone();
+            // Where it fails the next attempt does it.
+            self.held.changing(move || server.clear_made_conf()).await.and_then(|done| done).ok();
+        }
+        let output = ended?;
+        if absent && self.data_dir.is_symlink() {
+            // The guard knows the server by its working directory.
+            return Err(problem!(
+                "{} became a symbolic link: make the link before, so that Surus knows what it guards",
+                self.data_dir.display()
+            ));
+        }
+        self.restore_ended(target, bootstrap_marker.at(Phase::Restored).text()).await?;
+        Ok(output)
+    }
+
+    /// Runs the operator's script against the new cluster. `dsn` is keyword/value text without a
+    /// password; `passfile` is the passfile line that holds it.
+    pub async fn post_bootstrap(
+        &self,
+        command: &str,
+        dsn: &str,
+        passfile: &str,
+    ) -> Result<Output, Problem> {
+        let _lent = self.lend_passfile(passfile).await?;
+        let mut program = self.script(command)?.arg(dsn).env("PGOPTIONS", POST_BOOTSTRAP_OPTIONS);
+        if let Some((name, path)) = self.passfile_env(passfile) {
+            program = program.env(name, path);
+        }
+        program.run().await
+    }
+}
+
+/// Arguments of initdb: the configured options and the superuser's name.
+pub fn initdb_arguments(options: &[String], superuser: &str) -> Vec<String> {
+    let user = (!superuser.is_empty()).then(|| format!("--username={superuser}"));
+    options.iter().cloned().chain(user).collect()
+}
+
+/// Connection string that post_bootstrap gets; the password is in its PGPASSFILE.
+pub fn script_dsn(to: &Connection) -> String {
+    let port = to.port.to_string();
+    let first = [
+        ("dbname", to.database.as_str()),
+        ("user", to.user.as_str()),
+        ("host", to.host.as_str()),
+        ("port", port.as_str()),
+    ];
+    let own = to.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    conninfo(first.into_iter().chain(own.filter(|(key, _)| *key != "sslpassword")))
+}
+
+impl Server {
+    /// Connection to the running server for a program of the server's account: by the socket where
+    /// that is wanted and exists.
+    ///
+    /// # Errors
+    /// The lock file cannot be read.
+    pub async fn script_connection(&self) -> Result<Connection, Problem> {
+        let mut to = self.connection.clone();
+        if to.socket.is_some() {
+            let server = self.clone();
+            let file = blocking(move || server.pid_file()).await??;
+            if let Some(dir) = file.and_then(|file| file.socket_dir) {
+                to.host = dir;
+            }
+        }
+        Ok(to)
+    }
+
+    /// The same connection under a name for which libpq's `verify-full` accepts the server: its certificate may
+    /// have one of them alone, and libpq asks for just the one that it is given. Unchanged where that mode is not in
+    /// force, and where psql gets in by none of them. `passfile`: the lines with the password.
+    pub async fn certified(
+        &self,
+        to: Connection,
+        passfile: impl Fn(&Connection) -> String,
+    ) -> Connection {
+        if to.host.starts_with('/') || keyword(&to.options, "sslmode") != Some("verify-full") {
+            return to;
+        }
+        let found = tokio::net::lookup_host((to.host.as_str(), to.port)).await;
+        let Some(address) = found.ok().and_then(|mut found| found.next()) else { return to };
+        let named = |host: &str| {
+            let mut options = to.options.clone();
+            options.push(("hostaddr".to_owned(), address.ip().to_string()));
+            Connection { host: host.to_owned(), options, ..to.clone() }
+        };
+        let others = std::iter::once("localhost").chain(to.public_host.as_deref());
+        for one in std::iter::once(to.clone()).chain(others.map(named)) {
+            if self.lets_in(&one, &passfile(&one)).await {
+                return one;
+            }
+        }
+        to
+    }
+
+    async fn lets_in(&self, to: &Connection, passfile: &str) -> bool {
+        let Ok(_lent) = self.lend_passfile(passfile).await else { return false };
+        let mut psql = self.tool("psql").args(["-X", "-w", "-c", "SELECT 1", "-d"]);
+        if let Some((name, path)) = self.passfile_env(passfile) {
+            psql = psql.env(name, path);
+        }
+        psql.arg(script_dsn(to)).timeout(TOOL_TIMEOUT).run().await.is_ok()
+    }
+}
+
+/// Ends processes of the method that left its group and might go on writing.
+async fn end_carriers(word: &str) -> Result<usize, Problem> {
+    let left = format!("{WORK}={word}");
+    blocking(move || kill_all(|| procfs::carriers(&left), false, CHILDREN_END)).await?
+}
+
+/// `--scope`, `--datadir` unless `no_params`, then the section's further keys.
+pub fn bootstrap_arguments(method: &CustomMethod, scope: &str, data_dir: &Path) -> Vec<String> {
+    let mut arguments = Vec::new();
+    if !method.no_params {
+        arguments.push(format!("--scope={scope}"));
+        arguments.push(format!("--datadir={}", data_dir.display()));
+    }
+    let ours = |key: &str| {
+        matches!(
+            key,
+            "command"
+                | "no_params"
+                | "keep_existing_recovery_conf"
+                | "recovery_conf"
+                | "scope"
+                | "datadir"
+        )
+    };
+    let extra = method.extra.iter().filter(|(key, _)| !ours(key));
+    arguments.extend(extra.map(|(key, value)| format!("--{key}={value}")));
+    arguments
+}
+
+/// `name` of `--name=value`.
+pub fn option_name(option: &str) -> &str {
+    let name = option.trim_start_matches('-');
+    name.split('=').next().unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,146 @@
+use super::*;
+use crate::postgres::testing::with_programs;
+
+/// Spec: B-11.
+#[test]
+fn custom_bootstrap_gets_scope_and_datadir_first() {
+    let mut method = CustomMethod {
+        extra: vec![("target".into(), "True".into()), ("scope".into(), "x".into())],
+        ..CustomMethod::default()
+    };
+    let arguments = bootstrap_arguments(&method, "demo", Path::new("/data/pg"));
+    assert_eq!(arguments, ["--scope=demo", "--datadir=/data/pg", "--target=True"]);
+    method.no_params = true;
+    let arguments = bootstrap_arguments(&method, "demo", Path::new("/data/pg"));
+    assert_eq!(arguments, ["--target=True"]);
+}
+
+#[test]
+fn option_names() {
+    assert_eq!(option_name("--data-checksums"), "data-checksums");
+    assert_eq!(option_name("--encoding=UTF8"), "encoding");
+    let given = [String::from("--encoding=UTF8")];
+    assert_eq!(initdb_arguments(&given, "boss"), ["--encoding=UTF8", "--username=boss"]);
+    assert_eq!(initdb_arguments(&given, ""), given);
+}
+
+#[test]
+fn the_script_is_told_where_the_cluster_is_and_no_password() {
+    let to = Connection {
+        host: "h".into(),
+        port: 5433,
+        user: "boss".into(),
+        password: Some(Secret("geheim".into())),
+        database: "postgres".into(),
+        options: vec![("sslmode".into(), "require".into()), ("sslpassword".into(), "x".into())],
+        ..Connection::default()
+    };
+    let wanted = "dbname=postgres user=boss host=h port=5433 sslmode=require";
+    assert_eq!(script_dsn(&to), wanted);
+}
+
+/// libpq knows one name of a server, and its certificate may have another: no cluster was ever created.
+#[tokio::test]
+async fn the_script_gets_the_name_that_the_certificate_has() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let psql = "case \"$*\" in *host=db.example.com*hostaddr=127.0.0.1*) ;; *) exit 2 ;; esac";
+    let server = with_programs(dir.path(), &[("psql", psql)]);
+    let host = async |mode: &str, public_host: &str| {
+        let options = vec![("sslmode".to_owned(), mode.to_owned())];
+        let public_host = Some(public_host.to_owned());
+        let host = String::from("127.0.0.1");
+        let to = Connection { host, port: 5432, options, public_host, ..Connection::default() };
+        server.certified(to, |_| String::new()).await.host
+    };
+    assert_eq!(host("verify-full", "db.example.com").await, "db.example.com");
+    assert_eq!(host("verify-full", "other").await, "127.0.0.1", "the script says why");
+    assert_eq!(host("verify-ca", "db.example.com").await, "127.0.0.1");
+}
+
+/// It might go on writing into the new cluster.
+#[tokio::test]
+async fn what_a_method_leaves_running_is_ended() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (script, note) = (dir.path().join("method.sh"), dir.path().join("note"));
+    let text = "setsid sh -c 'echo $$ > NOTE; while :; do sleep 1; done' > /dev/null 2>&1 &\n\
+        while ! test -s NOTE; do sleep 0.01; done\n";
+    let text = text.replace("NOTE", &note.display().to_string());
+    std::fs::write(&script, text).expect("written");
+    let command = format!("sh {}", script.display());
+    let method = CustomMethod { command, ..CustomMethod::default() };
+    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
+    let pid = std::fs::read_to_string(note).expect("it has begun");
+    let left = std::fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
+    assert!(left.is_empty(), "{pid} lives");
+}
+
+/// A power cut would leave empty files in it, under a mark that says that they are whole.
+#[tokio::test]
+async fn a_restore_that_cannot_be_flushed_is_not_done() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let spaces = server.data_dir.join("pg_tblspc");
+    let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
+    let method = CustomMethod { command, ..CustomMethod::default() };
+    let refused = server.custom_bootstrap(&method, "demo").await;
+    assert!(refused.expect_err("that link leads nowhere").says("could not look behind"));
+    let marker = server.bootstrap_marker().expect("it reads");
+    assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restoring));
+}
+
+/// pgBackRest does not make the directory that it restores into: no cluster was ever created.
+#[tokio::test]
+async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+    let command = format!("sh -c 'test -d {}'", server.data_dir.display());
+    let method = CustomMethod { command, ..CustomMethod::default() };
+    server.custom_bootstrap(&method, "demo").await.expect_err("it is absent, as it was");
+    server.custom_bootstrap(&method, "demo").await.expect("it is there by now");
+}
+
+/// Debian's pg_createcluster, by which its package of Patroni creates clusters, makes these files once: after an attempt
+/// that was killed no other succeeded. Those of an operator stay.
+#[tokio::test]
+async fn a_method_makes_the_configuration_anew() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let conf = dir.path().join("etc/postgresql.conf");
+    let server = Server { config_dir: Some(dir.path().join("etc")), ..Server::example(dir.path()) };
+    std::fs::create_dir(dir.path().join("etc")).expect("mkdir");
+    let run = async |end: &str| {
+        let command = format!("sh -c 'test ! -e {0} && echo > {0} && {end}'", conf.display());
+        let method = CustomMethod { command, ..CustomMethod::default() };
+        server.custom_bootstrap(&method, "demo").await.map(drop)
+    };
+    run("exit 1").await.expect_err("this one fails");
+    std::fs::write(&conf, "").expect("written");
+    run("exit 0").await.expect_err("an operator has put it there since");
+    std::fs::remove_file(&conf).expect("it was left there");
+    assert_eq!(run("exit 0").await, Ok(()), "that of the first attempt is out of the way");
+    assert!(dir.path().join("etc/postgresql.conf.failed").exists());
+    server.seal().await.expect("sealed");
+    run("exit 0").await.expect_err("from here on it is the cluster's");
+    assert!(conf.exists());
+}
+
+/// The guard knows the server by its working directory.
+#[tokio::test]
+async fn a_method_makes_no_link_of_the_data_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, real) = (Server::example(dir.path()), dir.path().join("real"));
+    std::fs::create_dir(&real).expect("mkdir");
+    std::fs::remove_dir_all(&server.data_dir).expect("it was made");
+    let run = async |command: String| {
+        let method = CustomMethod { command, ..CustomMethod::default() };
+        server.custom_bootstrap(&method, "demo").await.map(drop)
+    };
+    let link = format!("sh -c 'ln -s {} {}'", real.display(), server.data_dir.display());
+    let refused = run(link).await.expect_err("another directory would be guarded");
+    assert!(refused.says("became a symbolic link"), "{refused}");
+    let restore = format!("sh -c 'echo 15 > {}/PG_VERSION'", real.display());
+    assert_eq!(run(restore).await, Ok(()), "it was one before");
+    let marker = server.bootstrap_marker().expect("it reads");
+    assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
+}

@@ -1,0 +1,10 @@
+//! Creates or repairs a data directory with initdb, pg_basebackup, pg_rewind or a custom method.
+pub mod basebackup;
+pub mod custom_method;
+pub(crate) mod external_conf;
+pub mod initdb;
+pub mod pg_rewind;
+pub mod progress;
+pub(crate) mod rewind_space;
+pub(crate) mod single_user;
+pub mod tablespaces;

@@ -1,0 +1,317 @@
+//! pg_rewind: makes a diverged data directory follow another server.
+use std::time::Duration;
+
+use super::basebackup::Remote;
+use super::initdb::option_name;
+use crate::os::procfs::{parent, pids, read, start_ticks};
+use crate::postgres::conf::files::Signal;
+use crate::postgres::datadir::staging::flush_reports_losses;
+use crate::postgres::process::command::Program;
+use crate::postgres::recovery::restore_command::Run;
+use crate::postgres::{Server, TOOL_TIMEOUT};
+use surus_pure::config::option::REWIND_FORBIDDEN;
+use surus_pure::postgres::session_options::{NO_IDLE_TIMEOUT, tool_options};
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::{Problem, problem};
+
+/// Part of the line that pg_rewind prints just before it changes the first file.
+const FIRST_CHANGE: &str = "need to copy";
+
+impl Server {
+    /// Rewinds the stopped data directory to the point where its history leaves the source's.
+    ///
+    /// While it runs the directory counts as unfinished (`rewind`). A failure before the first
+    /// change takes that mark away again, unless this was a standby that crashed; a failure after it
+    /// leaves it, as the data is mixed then. After a success it goes once all is on disk. A
+    /// restore_command that it waits for longer than `restore_max` is a failure.
+    pub async fn rewind(
+        &self,
+        from: &Remote,
+        options: &[String],
+        restore_max: Duration,
+    ) -> Result<(), Problem> {
+        let program = self.rewind_program(from, options).await?;
+        self.rewind_by(program, restore_max).await
+    }
+
+    /// The call of pg_rewind for [`Server::rewind_by`].
+    ///
+    /// # Errors
+    /// The program cannot be run here now, or not with these options. That says nothing of the data.
+    pub async fn rewind_program(
+        &self,
+        from: &Remote,
+        options: &[String],
+    ) -> Result<Program, Problem> {
+        self.check_rewind_options(options).await?;
+        self.keep_own().await;
+        let missing_wal = self.missing_wal().await?;
+        self.write_passfile(&from.passfile).await?;
+        // pg_rewind would flush each file by itself, which takes seconds on a busy disk.
+        let flushes = flush_reports_losses();
+        let mut program = self
+            .tool("pg_rewind")
+            .arg(format!("--target-pgdata={}", self.data_dir.display()))
+            .arg(format!("--source-server={}", from.conninfo))
+            .arg("--progress")
+            .args(flushes.then_some("--no-sync"))
+            .args(options.iter().cloned().chain(missing_wal));
+        if let Some((name, path)) = self.passfile_env(&from.passfile) {
+            program = program.env(name, path);
+        }
+        if self.version().await?.has(Feature::IDLE_SESSION_TIMEOUT) {
+            program = program.env("PGOPTIONS", format!("{} {NO_IDLE_TIMEOUT}", tool_options()));
+        }
+        Ok(program)
+    }
+
+    /// As [`Server::rewind`], by a call that is ready.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
+        let (control, flushes) = (self.control().await?, flush_reports_losses());
+        let crashed = !control.clean();
+        // Recovery gives its WAL an end that nobody else has: it can follow no one before it is rewound.
+        let was_standby = crashed && !control.out_of_recovery();
+        let server = self.clone();
+        self.held.changing(move || server.prepare_rewind(crashed, was_standby)).await??;
+        if crashed {
+            self.recover_alone().await?;
+        }
+        let server = self.clone();
+        let begin = move || server.make_writable().and_then(|()| server.mark_unfinished("rewind"));
+        self.held.changing(begin).await??;
+        let mut changing = false;
+        let mut on_line = |_, line: &str| {
+            changing |= line.contains(FIRST_CHANGE);
+            !line.contains(" kB (")
+        };
+        let mut ended = tokio::select! {
+            ended = program.run_with(&mut on_line) => ended.map(|_| ()),
+            _ = self.hangs(restore_max, Server::child_of_rewind) => Err(problem!(
+                "pg_rewind needs WAL from the archive, and restore_command does not end within \
+                 {restore_max:?}"
+            )),
+        };
+        if flushes && ended.is_ok() {
+            ended = self.flush().await;
+        }
+        if ended.is_ok() || !changing && !was_standby {
+            let server = self.clone();
+            self.held.changing(move || server.mark_finished()).await??;
+        }
+        ended
+    }
+
+    async fn check_rewind_options(&self, options: &[String]) -> Result<(), Problem> {
+        let known = self.options_of("pg_rewind").await?;
+        for option in options {
+            let name = option_name(option);
+            if REWIND_FORBIDDEN.contains(&name) || !known.contains(name) {
+                return Err(problem!("postgresql.rewind: pg_rewind cannot be given `--{name}`"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The restore_command that pg_rewind waits for; `None`: it runs none.
+    fn child_of_rewind(&self) -> Result<Option<Run>, Problem> {
+        let target = format!("--target-pgdata={}", self.data_dir.display());
+        let words = |pid| Ok::<_, Problem>(read(pid, "cmdline")?.unwrap_or_default());
+        let is_rewind =
+            |words: &[u8]| words.split(|byte| *byte == 0).any(|word| word == target.as_bytes());
+        for pid in pids()? {
+            let Some(parent) = parent(pid)? else { continue };
+            if is_rewind(&words(parent)?) {
+                return Ok(start_ticks(pid)?.map(|begun| (pid, begun)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Options by which pg_rewind fetches missing WAL with restore_command, where the files name
+    /// one. Before PostgreSQL 15 pg_rewind looks for them in the data directory only.
+    async fn missing_wal(&self) -> Result<Vec<String>, Problem> {
+        let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
+        if !named && self.conf_argument().is_some() {
+            return Ok(Vec::new());
+        }
+        let file = self.conf_file().display().to_string();
+        let data_dir = self.data_dir.display().to_string();
+        let ask = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
+        let answer = self.tool("postgres").args(ask).timeout(TOOL_TIMEOUT).run().await?.stdout;
+        if answer.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        let own_file = named.then(|| format!("--config-file={file}"));
+        Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
+    }
+
+    fn prepare_rewind(&self, crashed: bool, was_standby: bool) -> Result<(), Problem> {
+        if let Some(pid) = self.presence()?.postmaster {
+            return Err(problem!("PostgreSQL runs as process {pid}: stop it before rewinding"));
+        }
+        self.refuse_alone()?;
+        if let Some(work) = self.unfinished()? {
+            return Err(problem!("an unfinished {work} cannot be rewound: copy the cluster anew"));
+        }
+        if self.files().is_there(&self.data_dir.join("backup_label"))? {
+            return Err("a backup_label lies here: this is a backup that has not been recovered \
+                        yet, which needs its primary's WAL and no crash recovery: copy the cluster \
+                        anew"
+                .into());
+        }
+        self.keeps_nothing_inside()?;
+        self.ensure_exclusive_blocking()?;
+        self.end_orphans()?;
+        if was_standby {
+            self.mark_unfinished("rewind")?;
+        }
+        if crashed {
+            self.close_to_others("");
+            // Crash recovery comes first, which PostgreSQL refuses beside a signal file.
+            self.write_signal(Signal::None)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::postgres::testing::{Process, control_data, with_programs};
+
+    #[tokio::test]
+    async fn options_that_are_ours_or_unknown_are_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let help = "echo ' --no-sync --target-pgdata=DIRECTORY'";
+        let server = with_programs(dir.path(), &[("pg_rewind", help)]);
+        let is_refused = async |option: &str| {
+            let (from, options) = (Remote::default(), [option.to_owned()]);
+            let ended = server.rewind(&from, &options, Duration::ZERO).await;
+            ended.expect_err("there is no cluster").says("cannot be given")
+        };
+        assert!(is_refused("--target-pgdata=/x").await && is_refused("--no-snyc").await);
+        assert!(!is_refused("--no-sync").await);
+    }
+
+    /// The crash recovery before a rewind refuses a directory that a mount has opened, as a start does.
+    #[test]
+    fn a_rewind_after_a_crash_finds_modes_that_postgresql_takes() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let open = Permissions::from_mode(0o770);
+        std::fs::set_permissions(&server.data_dir, open).expect("chmod");
+        server.prepare_rewind(true, false).expect("it can be rewound");
+        let meta = std::fs::metadata(&server.data_dir).expect("there");
+        assert_eq!(meta.permissions().mode() & 0o777, 0o750);
+    }
+
+    /// Its recovery gives its WAL an end that no other member has, also where the daemon dies meanwhile.
+    #[test]
+    fn a_crashed_standby_is_marked_before_its_recovery() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.prepare_rewind(true, true).expect("it can be rewound");
+        assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+    }
+
+    /// Crash recovery would make a primary of half a copy, and pg_rewind remove what was set aside.
+    #[test]
+    fn data_that_a_rewind_would_spoil_are_left_alone() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let prepared = || server.prepare_rewind(true, false);
+        for (left, why) in [
+            ("data/backup_label", "a backup_label lies here"),
+            ("data.surus-incomplete", "an unfinished copy"),
+            ("data/.surus-aside/pgsql_tmp.data.failed", "was set aside"),
+            ("data/second/global/pg_control", "is another cluster's"),
+        ] {
+            let path = dir.path().join(left);
+            std::fs::create_dir_all(path.parent().expect("it has one")).expect("mkdir");
+            std::fs::write(&path, "copy\n").expect("written");
+            let refused = prepared().expect_err(left);
+            assert!(refused.says(why), "{refused}");
+            std::fs::remove_file(&path).expect("it was written");
+        }
+        let running = Process::start(&server, "postgres", "");
+        assert!(prepared().is_err_and(|why| why.says("stop it before rewinding")));
+        drop(running);
+        let mut orphan = Process::start(&server, "postgres: demo: checkpointer", "");
+        assert_eq!(prepared(), Ok(()));
+        assert!(!orphan.runs(), "it would write beside pg_rewind");
+    }
+
+    /// WAL that is gone here may be in the archive.
+    #[tokio::test]
+    async fn pg_rewind_is_told_of_an_archive_where_it_can_find_it() {
+        let told = async |major: u32, is_elsewhere: bool, command: &str| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let script = format!(
+                "test $1 = --version && echo 'postgres (PostgreSQL) {major}.1' || echo '{command}'"
+            );
+            let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
+            let config_dir = is_elsewhere.then(|| dir.path().join("etc"));
+            let options = Server { config_dir, ..server }.missing_wal().await.expect("it answers");
+            let name = |option: &String| option_name(option).to_owned();
+            options.iter().map(name).collect::<Vec<_>>()
+        };
+        let (wal, file) = ("restore-target-wal", "config-file");
+        assert_eq!(told(15, true, "cp").await, [wal, file]);
+        assert_eq!(told(15, false, "cp").await, [wal, file]);
+        assert_eq!(told(14, false, "cp").await, [wal]);
+        assert!(told(14, true, "cp").await.is_empty() && told(15, true, "").await.is_empty());
+    }
+
+    /// Its session at the source was ended while it read a long history here, each time anew.
+    #[tokio::test]
+    async fn pg_rewind_may_leave_its_session_idle() {
+        let is_told = async |major: u32| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let control = control_data("shut down");
+            let tells = format!("test $1 != --version || echo 'postgres (PostgreSQL) {major}.1'");
+            let programs = [
+                ("postgres", tells.as_str()),
+                ("pg_controldata", control.as_str()),
+                ("pg_rewind", "test $1 = --help && exit; echo \"$PGOPTIONS\" >&2; exit 1"),
+            ];
+            let server = with_programs(dir.path(), &programs);
+            let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            let said = ended.expect_err("it fails");
+            assert!(said.says("-c statement_timeout=0"), "{said}");
+            said.says(" -c idle_session_timeout=0")
+        };
+        assert!(is_told(14).await);
+        assert!(!is_told(13).await, "a server of 13 refuses a session that names it");
+    }
+
+    /// A mark that stays costs a whole copy; one that goes lets mixed data start.
+    #[tokio::test]
+    async fn a_rewind_that_fails_is_marked_where_the_data_are_not_whole() {
+        for (state, said, left) in [
+            ("shut down", "no route", None),
+            ("shut down", "need to copy 5 MB", Some("rewind")),
+            ("in production", "no route", None),
+            ("in archive recovery", "no route", Some("rewind")),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let control = control_data(state);
+            let rewinds = format!("test $1 = --help && exit; printf '{said}\nfailed' >&2; exit 1");
+            let version = "test $1 != --version || echo 'postgres (PostgreSQL) 15.1'";
+            let programs = [
+                ("postgres", version),
+                ("pg_controldata", control.as_str()),
+                ("pg_rewind", rewinds.as_str()),
+            ];
+            let server = with_programs(dir.path(), &programs);
+            let ended = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            assert!(ended.expect_err("it fails").says(said), "{state}");
+            assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {said}");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Tablespaces of a copy that is being made. pg_basebackup fills them before it makes the links to them, and leaves
+//! them filled when it breaks off: the next one would refuse them for ever.
+//!
+//! A directory counts as the copy's when it held no cluster of this version before. Invariant: nothing else is removed.
+use std::path::{Path, PathBuf};
+
+use crate::postgres::Connection;
+use crate::postgres::Server;
+use crate::postgres::client::session::Session;
+use crate::postgres::datadir::external_dirs::Outside;
+use crate::postgres::datadir::remove::remove;
+use crate::postgres::process::backends::real_path;
+use surus_pure::problem::Problem;
+
+/// File in the state directory: for each directory a line with the names that the copy makes there.
+const NOTE: &str = "copied-tablespaces";
+const LOCATIONS: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
+     WHERE pg_tablespace_location(oid) LIKE '/%'";
+
+/// The places of a server's tablespaces; empty where it does not say.
+pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
+    let ask = async {
+        let session = Session::open(to, "Surus tablespaces").await?;
+        session.value(LOCATIONS).await
+    };
+    match ask.await {
+        Ok(said) => said.unwrap_or_default().lines().map(PathBuf::from).collect(),
+        Err(problem) => {
+            tracing::info!(%problem, "the source does not name its tablespaces");
+            Vec::new()
+        }
+    }
+}
+
+/// The place here of a tablespace that lies at `there` on the source, by `--tablespace-mapping`.
+fn mapped(there: &Path, options: &[String]) -> PathBuf {
+    let pairs = options.iter().filter_map(|option| option.strip_prefix("--tablespace-mapping="));
+    let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
+    let found = pairs.find(|(from, _)| Path::new(from) == there);
+    found.map_or_else(|| there.to_owned(), |(_, to)| to.into())
+}
+
+impl Server {
+    /// Notes the tablespaces that a copy is about to fill. Blocks.
+    pub(crate) fn note_tablespaces(
+        &self,
+        there: &[PathBuf],
+        options: &[String],
+        major: u32,
+    ) -> Result<(), Problem> {
+        let prefix = format!("PG_{major}_");
+        let mut lines = String::new();
+        for dir in there.iter().map(|there| mapped(there, options)) {
+            if self.versions_in(&dir, &prefix)?.is_empty() {
+                lines.push_str(&format!("{prefix} {}\n", dir.display()));
+            }
+        }
+        match lines.is_empty() {
+            true => self.forget_tablespaces(),
+            false => self.files().write_note(&self.state_dir.join(NOTE), &lines),
+        }
+    }
+
+    /// The copy has its links, or has found a directory in use. Blocks.
+    pub(crate) fn forget_tablespaces(&self) -> Result<(), Problem> {
+        self.files().remove_for_good(&self.state_dir.join(NOTE))
+    }
+
+    /// Removes what a copy that broke off has left in its tablespaces. Blocks.
+    pub(crate) fn clear_tablespaces(&self) -> Result<(), Problem> {
+        let Some(note) = self.files().read(&self.state_dir.join(NOTE))? else { return Ok(()) };
+        for (prefix, dir) in note.lines().filter_map(|line| line.split_once(' ')) {
+            let target = real_path(Path::new(dir))?;
+            let ours = self.versions_in(&target, prefix)?;
+            self.refuse_shared(&[Outside {
+                link: dir.into(),
+                target,
+                ours: ours.clone(),
+                wal: false,
+            }])?;
+            for path in ours {
+                tracing::warn!(path = %path.display(), "removes what a copy that broke off has left");
+                remove(self.files(), &path)?;
+            }
+        }
+        self.forget_tablespaces()
+    }
+
+    /// Directories of a cluster of this version in a tablespace.
+    fn versions_in(&self, dir: &Path, prefix: &str) -> Result<Vec<PathBuf>, Problem> {
+        let mut found = self.files().entries(dir)?;
+        found.retain(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.strip_prefix(prefix)
+                .is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
+        });
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_what_a_copy_that_broke_off_has_made_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let (fresh, used) = (dir.path().join("fresh"), dir.path().join("used"));
+        let make = |place: &Path, name: &str| fs::create_dir_all(place.join(name)).expect("mkdir");
+        make(&fresh, "theirs");
+        make(&used, "PG_15_1");
+        let options = [format!("--tablespace-mapping=/there={}", fresh.display())];
+        let there = [PathBuf::from("/there"), used.clone()];
+        server.note_tablespaces(&there, &options, 15).expect("noted");
+        [&fresh, &used].iter().for_each(|place| make(place, "PG_15_2"));
+        make(&fresh, "PG_14_1");
+        server.clear_tablespaces().expect("cleared");
+        assert!(!fresh.join("PG_15_2").exists());
+        assert!(fresh.join("theirs").exists() && fresh.join("PG_14_1").exists());
+        assert!(used.join("PG_15_1").exists() && used.join("PG_15_2").exists(), "it was in use");
+        make(&fresh, "PG_15_3");
+        server.clear_tablespaces().expect("nothing is noted");
+        assert!(fresh.join("PG_15_3").exists());
+    }
+
+    /// pg_basebackup would refuse them for ever.
+    #[tokio::test]
+    async fn the_next_copy_finds_its_tablespaces_empty() {
+        for by_method in [false, true] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let server = Server::example(dir.path());
+            fs::remove_dir_all(&server.data_dir).expect("pg_basebackup has emptied it");
+            let staging = server.data_dir.join(".surus-copy");
+            fs::create_dir_all(staging.join("base")).expect("mkdir");
+            let place = dir.path().join("tablespace");
+            fs::create_dir(&place).expect("mkdir");
+            server.note_tablespaces(std::slice::from_ref(&place), &[], 15).expect("noted");
+            fs::create_dir(place.join("PG_15_1")).expect("mkdir");
+            let begun = match by_method {
+                true => server.begin_restore("method").await,
+                false => server.begin_fill("copy").await,
+            };
+            begun.expect("begun");
+            assert!(!place.join("PG_15_1").exists() && !staging.exists(), "{by_method}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+use std::path::Path;
+
+use tokio::io::AsyncReadExt;
+
+use super::*;
+use crate::postgres::Connection;
+use crate::postgres::conf::files::{self, ConfFiles};
+use crate::postgres::testing::{answering, listening};
+
+/// That of a busy server takes minutes.
+#[tokio::test]
+async fn a_checkpoint_has_no_time_limit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (listener, connection) = listening().await;
+    let server = Server { connection, ..Server::example(dir.path()) };
+    let login = async {
+        let (mut client, _) = listener.accept().await.expect("a client");
+        let mut packet = [0; 4096];
+        let length = client.read(&mut packet).await.expect("it asks");
+        String::from_utf8_lossy(&packet[..length]).into_owned()
+    };
+    let login = tokio::select! {
+        login = login => login,
+        done = server.checkpoint() => panic!("{done:?}"),
+    };
+    assert!(login.contains("-c statement_timeout=0"), "{login}");
+}
+
+/// Each node that is rewound needs one on the leader's timeline. The leader may be at its limit.
+#[tokio::test]
+async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (asks, asked) = std::sync::mpsc::channel();
+    let connection = answering(move |question| {
+        asks.send(question.contains("CHECKPOINT")).ok();
+        vec![String::from("2")]
+    });
+    let server = Server { connection: connection.await, ..Server::example(dir.path()) };
+    let is_ordered = async |timeline| {
+        server.checkpoint_on(timeline).await.expect("it answers");
+        asked.try_iter().any(|is_order| is_order)
+    };
+    assert!(!is_ordered(2).await && is_ordered(3).await);
+}
+
+/// A server that answers no question, and whose process the order to promote ends.
+fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
+    let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
+    let server = Server { connection, ..Server::example(dir) };
+    let running = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let hold = Hold::open(running.id().cast_signed()).expect("it can be held");
+    server.held.set(Arc::new(hold.expect("it runs")));
+    (server, running)
+}
+
+/// The thread of a promotion that was called off works on for a moment: its file would promote the next
+/// server, which follows another leader. Promise P1.
+#[tokio::test]
+async fn an_order_to_promote_is_written_in_its_turn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, mut running) = that_ends_when_promoted(dir.path());
+    let file = server.data_dir.join("promote");
+    let order = file.clone();
+    let earlier = server.held.changing(move || {
+        std::thread::sleep(Duration::from_millis(300));
+        order.exists()
+    });
+    let (is_there, promoted) = tokio::join!(earlier, server.promote(Duration::from_secs(30)));
+    running.wait().expect("the order has ended it");
+    assert_eq!((is_there, file.exists()), (Ok(false), true));
+    assert!(promoted.is_err_and(|why| why.says("died while it was promoted")));
+}
+
+/// Each member had its turn on a full disk, and none said so.
+#[tokio::test]
+async fn a_server_that_dies_in_its_promotion_says_why() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, mut running) = that_ends_when_promoted(dir.path());
+    let (log, before) = (server.log_path(), "FATAL:  of before\n");
+    std::fs::write(&log, before).expect("written");
+    // Each promotion of a standby that streams begins so.
+    let begins = "FATAL:  terminating walreceiver process due to administrator command\n";
+    let dies = server.held.changing(move || {
+        std::thread::sleep(Duration::from_millis(300));
+        std::fs::write(&log, format!("{before}{begins}PANIC:  no room\nLOG:  it ended\n"))
+    });
+    let (written, promoted) = tokio::join!(dies, server.promote(Duration::from_secs(30)));
+    running.wait().expect("the order has ended it");
+    written.expect("it ends").expect("written");
+    let said = promoted.expect_err("it died").to_string();
+    assert_eq!(said, "PostgreSQL died while it was promoted: PANIC:  no room");
+}
+
+/// The housekeeping may reload a server in the very moment of its start, which would fail.
+#[tokio::test]
+async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let mut young = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+    let held = Hold::open(young.id().cast_signed()).expect("it can be held");
+    let held = Arc::new(held.expect("it lives"));
+    server.held.set(held.clone());
+    let reloading = tokio::time::timeout(Duration::from_millis(200), server.reload()).await;
+    let given_up = await_handler(&held, STEP).await.expect_err("nothing waits for ever");
+    assert!(given_up.says("is still starting"), "{given_up}");
+    let lives = young.try_wait().is_ok_and(|ended| ended.is_none());
+    young.kill().and_then(|()| young.wait()).expect("it ends");
+    assert!(lives && reloading.is_err(), "{reloading:?}");
+}
+
+/// A history file may be of a timeline that was only set aside.
+#[test]
+fn the_newest_timeline_is_that_of_a_segment() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    assert_eq!(server.newest_timeline(), Ok(0));
+    let names = ["000000090000000000000007", "0000001A0000000000000001", "00000030.history"];
+    for name in names {
+        std::fs::write(server.data_dir.join("pg_wal").join(name), "").expect("written");
+    }
+    assert_eq!(server.newest_timeline(), Ok(0x1A));
+}
+
+/// Its facts may be older than a promotion: the next start would make a standby of the primary.
+#[tokio::test]
+async fn a_reload_leaves_the_signal_files_as_they_are() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (pg_hba, signal) = (Some(String::from("rules")), files::Signal::Standby);
+    let files = ConfFiles { pg_hba, signal, ..ConfFiles::default() };
+    server.reload_with(&files).await.expect_err("no server runs here");
+    let is_there = |name: &str| server.data_dir.join(name).exists();
+    assert_eq!(["pg_hba.conf", "standby.signal"].map(is_there), [true, false]);
+}

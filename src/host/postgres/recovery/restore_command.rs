@@ -1,0 +1,298 @@
+//! A recovery that waits for a hanging command: until that ends, PostgreSQL ignores an order to
+//! promote (restore_command), or accepts no writes after it (recovery_end_command). It takes the
+//! command's death by a signal for a reason to end, so the way out is a restart. Once it is promoted it
+//! also ends for an archive file of the wrong size.
+use std::time::{Duration, Instant};
+
+use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
+use crate::postgres::Server;
+use surus_pure::cluster::promotion::has_begun;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::Problem;
+
+/// Pause between two polls.
+const STEP: Duration = Duration::from_millis(500);
+
+/// Time for which recovery asks in vain for a segment, before that counts as missing. A copy that may
+/// have taken hours depends on it; its upstream may just be away.
+const SEGMENT_WAIT: Duration = Duration::from_secs(600);
+
+/// One run of a program: pid and start time, as a pid alone may be reused.
+pub(crate) type Run = (i32, u64);
+
+impl Server {
+    /// Resolves once the startup process has waited for the same restore_command for `patience`,
+    /// with the pid of that child. A failed poll restarts the time.
+    pub async fn restore_command_hangs(&self, patience: Duration) -> i32 {
+        self.hangs(patience, |server| server.child_of_recovery(false)).await
+    }
+
+    /// As [`Server::restore_command_hangs`], for recovery_end_command.
+    pub async fn recovery_end_command_hangs(&self, patience: Duration) -> i32 {
+        self.hangs(patience, |server| server.child_of_recovery(true)).await
+    }
+
+    /// True when PostgreSQL has ended in a recovery that had a restore_command, and had not begun a
+    /// timeline of its own.
+    ///
+    /// # Errors
+    /// It cannot be determined.
+    pub async fn ended_in_archive_recovery(&self) -> Result<bool, Problem> {
+        if self.hold_postmaster().await?.is_some() || self.is_out_of_archive()? {
+            return Ok(false);
+        }
+        Ok(!self.configured("restore_command").await?.is_empty())
+    }
+
+    /// True when PostgreSQL has ended in a promotion after it had begun `timeline`, which its control file
+    /// names by then. Started without its signal files it goes on there; before that it would write on the
+    /// timeline of the last leader. 0: it is not known, and nothing counts as begun.
+    ///
+    /// # Errors
+    /// It cannot be determined.
+    pub async fn ended_on_new_timeline(&self, timeline: u32) -> Result<bool, Problem> {
+        if self.hold_postmaster().await?.is_some() || !self.is_out_of_archive()? {
+            return Ok(false);
+        }
+        Ok(has_begun(timeline, self.control().await?.min_recovery_timeline))
+    }
+
+    /// Resolves once recovery has waited for too long for the same WAL segment, with its name. While
+    /// restore_command runs nothing is missing: it may fetch a segment from a slow archive.
+    pub async fn misses_segment(&self) -> String {
+        let mut wait = SegmentWait::default();
+        loop {
+            tokio::time::sleep(STEP).await;
+            let (wanted, fetches) = self.wanted_segment().await;
+            if wait.is_over(wanted.as_deref(), fetches) {
+                return wait.segment;
+            }
+        }
+    }
+
+    /// The segment that recovery waits for (`None`: for none), and whether restore_command may be fetching it.
+    async fn wanted_segment(&self) -> (Option<String>, bool) {
+        let doing = self.startup_doing().await.unwrap_or_default();
+        let server = self.clone();
+        let child = blocking(move || server.child_of_recovery(false)).await;
+        (doing.strip_prefix("waiting for ").map(str::to_owned), !matches!(child, Ok(Ok(None))))
+    }
+
+    /// Resolves once `find` has found the same run for `patience`, with its pid.
+    pub(crate) async fn hangs(
+        &self,
+        patience: Duration,
+        find: fn(&Server) -> Result<Option<Run>, Problem>,
+    ) -> i32 {
+        let mut since: Option<(Run, Instant)> = None;
+        loop {
+            // First: a stop or a promotion is over by then as a rule, and each search would slow it down.
+            tokio::time::sleep(STEP).await;
+            let server = self.clone();
+            let child = blocking(move || find(&server)).await;
+            since = match (child.and_then(|found| found).ok().flatten(), since) {
+                (Some(run), Some((known, begun))) if run == known => {
+                    if begun.elapsed() >= patience {
+                        return run.0;
+                    }
+                    Some((known, begun))
+                }
+                (Some(run), _) => Some((run, Instant::now())),
+                (None, _) => None,
+            };
+        }
+    }
+
+    /// Progress of replay: the position, and the segment that the startup process names in its title;
+    /// each `None` where it cannot be seen.
+    pub async fn replay_progress(&self) -> (Option<Lsn>, Option<String>) {
+        let doing = self.startup_doing().await;
+        let segment = doing.and_then(|doing| doing.split(' ').next_back().map(str::to_owned));
+        let Ok(session) = self.session("Surus promote").await else { return (None, segment) };
+        let position = session.value("SELECT pg_catalog.pg_last_wal_replay_lsn()").await;
+        (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
+    }
+
+    /// The child of the startup process while the archive is still asked, or else (`ended`) once
+    /// that is over; `None`: there is none.
+    fn child_of_recovery(&self, ended: bool) -> Result<Option<Run>, Problem> {
+        let child = self.child_of(recovers)?;
+        Ok(if child.is_some() && self.is_out_of_archive()? == ended { child } else { None })
+    }
+
+    /// A child of this server's process whose title `is_it`; `None`: there is none.
+    pub(crate) fn child_of(&self, is_it: fn(&str) -> bool) -> Result<Option<Run>, Problem> {
+        let Some(process) = self.process(is_it)? else { return Ok(None) };
+        for pid in pids()? {
+            if parent(pid)? == Some(process) {
+                return Ok(start_ticks(pid)?.map(|begun| (pid, begun)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// True once the signal files are gone: PostgreSQL removes them when it has read all it wants
+    /// of the archive, and runs recovery_end_command after that.
+    fn is_out_of_archive(&self) -> Result<bool, Problem> {
+        let is_there = |name| self.files().is_there(&self.data_dir.join(name));
+        Ok(!is_there("standby.signal")? && !is_there("recovery.signal")?)
+    }
+
+    fn process(&self, is_it: fn(&str) -> bool) -> Result<Option<i32>, Problem> {
+        for pid in self.presence()?.others {
+            let title = read(pid, "cmdline")?.unwrap_or_default();
+            if is_it(&String::from_utf8_lossy(&title)) {
+                return Ok(Some(pid));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The wait of recovery for one WAL segment.
+#[derive(Default)]
+struct SegmentWait {
+    segment: String,
+    /// Polls that found it waiting, and restore_command not running.
+    idle: u32,
+}
+
+impl SegmentWait {
+    /// Takes account of a poll: the segment that is `wanted` now, and whether it is being fetched.
+    fn is_over(&mut self, wanted: Option<&str>, fetches: bool) -> bool {
+        let wanted = wanted.unwrap_or_default();
+        if wanted != self.segment {
+            *self = SegmentWait { segment: wanted.to_owned(), idle: 0 };
+        }
+        self.idle += u32::from(!wanted.is_empty() && !fetches);
+        STEP * self.idle > SEGMENT_WAIT
+    }
+}
+
+/// `postgres: demo: startup recovering 000000010000000000000003`, with or without a cluster_name.
+fn recovers(title: &str) -> bool {
+    let title = title.trim_end_matches(['\0', ' ']);
+    title.starts_with("postgres:")
+        && [" startup recovering ", " startup waiting for "]
+            .iter()
+            .any(|words| title.contains(words))
+        || title.ends_with(": startup")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+    use crate::postgres::testing::{Process, control_data, with_programs};
+
+    #[test]
+    fn a_segment_that_is_being_fetched_is_not_missing() {
+        let polls = SEGMENT_WAIT.as_millis() as u32 / STEP.as_millis() as u32;
+        let mut wait = SegmentWait::default();
+        assert!(!(0..10 * polls).any(|_| wait.is_over(Some("1"), true)));
+        assert!(!(0..polls).any(|_| wait.is_over(Some("1"), false)));
+        assert!(!wait.is_over(Some("2"), false), "it goes on");
+        assert!(!(1..polls).any(|_| wait.is_over(Some("2"), false)));
+        assert!(wait.is_over(Some("2"), false));
+        assert!(!(0..2 * polls).any(|_| wait.is_over(None, false)));
+    }
+
+    /// A copy would wait without end for WAL that is gone for good, or be given up while it comes. Promise P5.
+    #[tokio::test]
+    async fn a_segment_is_missed_that_recovery_waits_for_in_vain() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+        let segment = "000000010000000000000003";
+        for (doing, script, wanted) in [
+            ("waiting for", "", (Some(segment.to_owned()), false)),
+            ("waiting for", "sleep 60 &", (Some(segment.to_owned()), true)),
+            ("recovering", "", (None, false)),
+        ] {
+            let title = format!("postgres: demo: startup {doing} {segment}");
+            let _startup = Process::start(&server, &title, script);
+            let is_seen = async {
+                // The shell may not have begun its child yet.
+                while server.wanted_segment().await != wanted {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            let seen = tokio::time::timeout(Duration::from_secs(20), is_seen).await;
+            assert!(seen.is_ok(), "{title} {script}");
+        }
+    }
+
+    #[test]
+    fn the_startup_process_is_told_by_its_title() {
+        let title = "postgres: demo: startup recovering 000000010000000000000003\0\0";
+        assert!(
+            recovers(title) && recovers("postgres: startup waiting for 000000020000000000000003")
+        );
+        assert!(recovers("postgres: demo: startup  \0"));
+        assert!(
+            !recovers("postgres: demo: startup postgres 127.0.0.1(5) idle"),
+            "a user of that name"
+        );
+        assert!(!recovers("postgres: demo: checkpointer "));
+    }
+
+    /// PostgreSQL removes the signal files between the two.
+    #[tokio::test]
+    async fn the_signal_files_tell_which_command_recovery_waits_for() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let segment = "000000010000000000000003";
+        let title = format!("postgres: demo: startup recovering {segment}");
+        let _startup = Process::start(&server, &title, "sleep 60 &");
+        assert_eq!(server.startup_doing().await, Some(format!("recovering {segment}")));
+        assert_eq!(server.replay_progress().await, (None, Some(segment.to_owned())));
+        let restores = || server.restore_command_hangs(Duration::ZERO);
+        let ends = || server.recovery_end_command_hangs(Duration::ZERO);
+        let name = |pid: i32| fs::read_to_string(format!("/proc/{pid}/comm")).expect("it lives");
+        for signal in ["standby.signal", "recovery.signal"] {
+            let signal = server.data_dir.join(signal);
+            fs::write(&signal, "").expect("written");
+            let child = tokio::select! {
+                biased;
+                _ = ends() => panic!("recovery has not ended"),
+                child = restores() => child,
+            };
+            assert_eq!(name(child), "sleep\n");
+            fs::remove_file(&signal).expect("removed");
+        }
+        let child = tokio::select! {
+            biased;
+            _ = restores() => panic!("recovery has ended"),
+            child = ends() => child,
+        };
+        assert_eq!(name(child), "sleep\n");
+    }
+
+    /// Started as a primary before that, it would write on the timeline of the last leader. Promise P2.
+    #[tokio::test]
+    async fn a_timeline_has_begun_once_the_control_file_names_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("in archive recovery");
+        let control = control.replace("ending loc's timeline: 0", "ending loc's timeline: 3");
+        let server = with_programs(dir.path(), &[("pg_controldata", &control)]);
+        for (reserved, has_begun) in [(0, false), (3, true), (4, false)] {
+            assert_eq!(server.ended_on_new_timeline(reserved).await, Ok(has_begun), "{reserved}");
+        }
+        fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+        assert_eq!(server.ended_on_new_timeline(3).await, Ok(false), "it is still a standby");
+    }
+
+    /// An archive that brings one segment after the other does not hang; a pid may be used again.
+    #[tokio::test]
+    async fn only_one_run_that_lasts_counts_as_hanging() {
+        static LOOKS: AtomicU64 = AtomicU64::new(0);
+        fn find(_: &Server) -> Result<Option<Run>, Problem> {
+            Ok(Some((7, LOOKS.fetch_add(1, Ordering::SeqCst).min(1))))
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let hangs = Server::example(dir.path()).hangs(Duration::ZERO, find).await;
+        assert_eq!((hangs, LOOKS.load(Ordering::SeqCst)), (7, 3));
+    }
+}

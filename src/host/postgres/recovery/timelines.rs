@@ -1,0 +1,279 @@
+//! Numbers of timelines that a promotion skips, and history files that lead past them.
+//!
+//! A number that an earlier leader may have begun is never begun again (promise P2), so a promotion
+//! can skip some. In pg_wal each gets a file without parents: a running recovery passes it, and a
+//! replica that fetches histories one by one follows none of them. In the archive such a file would
+//! be taken for the newest timeline as long as the leader's own is missing; so there each gets a
+//! copy of the leader's history up to its number, and only after the leader's own history is there:
+//! a reader that finds one finds the whole history.
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::os::fs::Files;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::wal::archiver::ArchiveState;
+use surus_pure::postgres::backup_label::BackupLabel;
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::history::{self, Left, Lineage, NO_WAY, before, divergence, is_no_way};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
+
+/// Numbers below the leader's that are offered to the archive after a promotion, at most.
+const NUMBERS_MAX: usize = 64;
+/// The same where the server's own archiver has to do it: while that tries one that is refused, no WAL is archived.
+const NUMBERS_BY_SERVER_MAX: usize = 8;
+/// Histories that are written into pg_wal in one turn: any other change of the data directory waits for its
+/// end, and commits with new synchronous_standby_names.
+const FILLED_AT_ONCE: u32 = 16;
+/// Limit for one run of archive_command, for a file of a few lines.
+const ARCHIVE_MAX: Duration = Duration::from_secs(60);
+/// The same for the server's own archiver.
+const BY_SERVER_MAX: Duration = Duration::from_secs(5);
+
+/// Outcome of archiving the histories below a leader's own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Passage {
+    /// The leader's own history is not archived yet.
+    NotYet,
+    /// The archive has all of them, or this server does not archive.
+    Whole,
+    /// The leader's own history is gone from pg_wal. PostgreSQL asks for it whenever a replica is copied.
+    Lost,
+    /// The archive took no history for these numbers; with the last error.
+    Lacks(Vec<u32>, String),
+}
+
+/// Writes history files for all numbers between our timeline and the wanted one.
+pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Result<(), Problem> {
+    let mut next = own + 1;
+    while files.is_there(&file(dir, next))? {
+        next += 1;
+    }
+    if next > wanted {
+        return Err(problem!(
+            "timeline {wanted} was set aside for this lease, and {next} would be begun: another \
+             leader could begin it, too"
+        ));
+    }
+    (next..wanted).try_for_each(|number| files.write(&file(dir, number), NO_WAY))
+}
+
+/// Name of a timeline's history file; its number is hexadecimal there.
+pub fn name(timeline: u32) -> String {
+    format!("{timeline:08X}.history")
+}
+
+fn file(dir: &Path, timeline: u32) -> PathBuf {
+    dir.join(name(timeline))
+}
+
+const ARCHIVING: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
+    pg_catalog.current_setting('archive_library', true), \
+    pg_catalog.current_setting('archive_command')";
+
+/// Archiving method of a running server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Archiving {
+    Off,
+    /// Archiving is on without a command or library: WAL waits.
+    Waiting,
+    /// archive_library, which only the server itself can call.
+    Library,
+    Command(String),
+}
+
+impl Server {
+    /// Archiving method of the running server, by its settings.
+    pub async fn archiving(&self) -> Result<Archiving, Problem> {
+        let rows = self.session("Surus archive").await?.rows(ARCHIVING).await?;
+        let row = rows.first().ok_or("PostgreSQL did not say how it archives")?;
+        let text = |column: usize| row.get(column).unwrap_or_default();
+        Ok(match (text(0), text(1), text(2)) {
+            ("off", ..) => Archiving::Off,
+            (_, "", "" | "(disabled)") => Archiving::Waiting,
+            (_, "", command) => Archiving::Command(command.to_owned()),
+            _ => Archiving::Library,
+        })
+    }
+
+    fn wal_dir(&self) -> PathBuf {
+        self.data_dir.join("pg_wal")
+    }
+
+    /// Removes the files that were written for a promotion that did not happen: PostgreSQL would
+    /// take the highest number for the newest timeline, and never start. Files below a real history
+    /// stay. Returns the removed numbers. Blocks.
+    pub fn remove_skipped(&self) -> Result<Vec<u32>, Problem> {
+        let mut found = self.histories()?;
+        found.sort_unstable_by_key(|(number, _)| std::cmp::Reverse(*number));
+        let left: Vec<u32> =
+            found.iter().take_while(|(_, text)| is_no_way(text)).map(|(n, _)| *n).collect();
+        for number in &left {
+            self.files().remove(&file(&self.wal_dir(), *number))?;
+        }
+        Ok(left)
+    }
+
+    fn histories(&self) -> Result<Vec<(u32, String)>, Problem> {
+        let dir = self.wal_dir();
+        let wrong = |error| format!("could not read {}: {error}", dir.display());
+        let mut found = Vec::new();
+        let entries = match self.files().below(&dir, || std::fs::read_dir(&dir)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(found),
+            entries => entries.map_err(wrong)?,
+        };
+        for entry in entries {
+            let name = entry.map_err(wrong)?.file_name();
+            let Some(number) = name.to_str().and_then(history::file_number) else { continue };
+            found.push((number, self.files().read(&file(&dir, number))?.unwrap_or_default()));
+        }
+        Ok(found)
+    }
+
+    /// True when PostgreSQL will never start on this copy: its recovery begins, or has to come, where the newest timeline
+    /// did not. PostgreSQL keeps that history in pg_wal before it refuses, and so refuses again. Blocks.
+    pub fn is_off_the_newest_way(
+        &self,
+        control: &Control,
+        label: Option<&BackupLabel>,
+    ) -> Result<bool, Problem> {
+        let known = self.histories()?.into_iter().filter(|(_, text)| !is_no_way(text));
+        let own = control.timeline.max(control.min_recovery_timeline);
+        let newest = known.max_by_key(|(number, _)| *number).filter(|(number, _)| *number > own);
+        let Some((timeline, text)) = newest else { return Ok(false) };
+        let way = Lineage { timeline, history: history::parse(&text)?, ..Lineage::default() };
+        let leaves = |timeline, left| divergence(timeline, None, left, &way).yes;
+        let checkpoint = label.map_or(control.checkpoint, |label| label.checkpoint);
+        let begins_on = label.and_then(|label| label.timeline).unwrap_or(control.timeline);
+        let end = control.min_recovery_end;
+        Ok(leaves(begins_on, Left::CleanPrimary { checkpoint })
+            || end > Lsn(0) && leaves(control.min_recovery_timeline, Left::Standby { end }))
+    }
+
+    /// Archives the histories below `timeline`, which this server leads, so that a recovery from
+    /// any older backup finds its way there; and writes missing ones into pg_wal for replicas.
+    pub async fn archive_way_to(
+        &self,
+        timeline: u32,
+        archiving: &Archiving,
+    ) -> Result<Passage, Problem> {
+        self.withdraw_left().await?;
+        let Some(own) = self.look_at_history(timeline).await? else { return Ok(Passage::Lost) };
+        let parents = history::parse(&own)?;
+        for first in (2..timeline).step_by(FILLED_AT_ONCE as usize) {
+            let numbers = first..timeline.min(first + FILLED_AT_ONCE);
+            let (server, way) = (self.clone(), own.clone());
+            self.held.changing(move || server.fill(numbers, (timeline, &way))).await??;
+        }
+        let state = self.archive_state(&name(timeline)).await?;
+        let led = |number: u32| parents.iter().any(|switch| switch.timeline == number);
+        let offered = match archiving {
+            Archiving::Off => return Ok(Passage::Whole),
+            _ if state == ArchiveState::Waiting => return Ok(Passage::NotYet),
+            Archiving::Waiting => return Ok(Passage::NotYet),
+            Archiving::Command(_) => NUMBERS_MAX,
+            Archiving::Library => NUMBERS_BY_SERVER_MAX,
+        };
+        if state != ArchiveState::Archived
+            && let Err(problem) = self.archive_own_history(archiving, timeline).await
+        {
+            // Without it a reader would take a skipped number for the newest timeline.
+            let skipped = (2..timeline).filter(|number| !led(*number));
+            let lacks = std::iter::once(timeline).chain(skipped).collect();
+            return Ok(Passage::Lacks(lacks, problem.into()));
+        }
+        let (mut lacks, mut said) = (Vec::new(), String::new());
+        let (mut may_be_there, begun) = (false, Instant::now());
+        for number in (2..timeline).rev().take(offered) {
+            if may_be_there && begun.elapsed() > ARCHIVE_MAX {
+                break;
+            }
+            match self.archive_history(archiving, (number, led(number)), &own).await {
+                Ok(()) => {}
+                // Its own leader archived it, and then what is before it, unless it ended in between: that is offered
+                // again, and refused where it is there.
+                Err(_) if led(number) => may_be_there = true,
+                Err(_) if may_be_there => {}
+                Err(problem) => {
+                    lacks.push(number);
+                    said = problem.into();
+                }
+            }
+        }
+        Ok(if lacks.is_empty() { Passage::Whole } else { Passage::Lacks(lacks, said) })
+    }
+
+    /// Writes those of these histories that are missing into pg_wal: a replica on an old timeline asks
+    /// for each one up to ours, and stops at a missing one.
+    fn fill(&self, numbers: Range<u32>, (timeline, own): (u32, &str)) -> Result<(), Problem> {
+        // Since the last turn the data may have been rewound, and have come here by another way.
+        if self.history_text(timeline)?.as_deref() != Some(own) {
+            return Ok(());
+        }
+        let parents = history::parse(own)?;
+        let files = self.files();
+        for number in numbers {
+            if files.is_there(&file(&self.wal_dir(), number))? {
+                continue;
+            }
+            let led = parents.iter().any(|switch| switch.timeline == number);
+            let text = if led { before(own, number) } else { NO_WAY.to_owned() };
+            files.write(&file(&self.wal_dir(), number), &text)?;
+        }
+        Ok(())
+    }
+
+    /// Archives the history of the timeline that this server leads, and notes that as PostgreSQL does, which
+    /// leaves it out where archiving was off when the timeline began.
+    async fn archive_own_history(
+        &self,
+        archiving: &Archiving,
+        timeline: u32,
+    ) -> Result<(), Problem> {
+        self.archive_by(archiving, timeline).await?;
+        let done = self.status_dir().join(format!("{}.done", name(timeline)));
+        let server = self.clone();
+        self.held.changing(move || server.files().write(&done, "")).await?
+    }
+
+    /// Archives one history. The file of a skipped number, which no server on our way `led`, holds
+    /// our own history only while its archive_command runs.
+    async fn archive_history(
+        &self,
+        archiving: &Archiving,
+        (number, led): (u32, bool),
+        own: &str,
+    ) -> Result<(), Problem> {
+        let (path, way) = (file(&self.wal_dir(), number), before(own, number));
+        // A daemon that ended meanwhile has left our own history there.
+        let is_skipped = |text: String| is_no_way(&text) || !led && text == way;
+        if !self.look_at_history(number).await?.is_none_or(is_skipped) {
+            return self.archive_by(archiving, number).await;
+        }
+        let (to, server) = (path.clone(), self.clone());
+        self.held.changing(move || server.files().write(&to, &way)).await??;
+        let archived = self.archive_by(archiving, number).await;
+        let server = self.clone();
+        self.held.changing(move || server.files().write(&path, NO_WAY)).await??;
+        archived
+    }
+
+    /// As [`Server::history_text`], off the reactor: the disk under a server that runs may hang.
+    async fn look_at_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
+        let server = self.clone();
+        blocking(move || server.history_text(timeline)).await?
+    }
+
+    /// Archives the history of this number as it lies in pg_wal.
+    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
+        match archiving {
+            Archiving::Command(command) => self.archive(command, &name(number), ARCHIVE_MAX).await,
+            _ => self.archive_by_server(&name(number), BY_SERVER_MAX).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,222 @@
+use super::*;
+use crate::postgres::testing::comes_early;
+
+fn by(command: &str) -> Archiving {
+    Archiving::Command(command.to_owned())
+}
+
+#[test]
+fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = |timeline: u32| file(dir.path(), timeline);
+    std::fs::write(file(3), "2\t0/5000000\tours\n").expect("write");
+    skip(dir.path(), 2, 6, Files::of(None)).expect("6 is ahead");
+    assert_eq!(std::fs::read_to_string(file(3)).expect("read"), "2\t0/5000000\tours\n");
+    assert!(file(4).exists() && file(5).exists() && !file(6).exists());
+    let set_aside = std::fs::read_to_string(file(4)).expect("read");
+    assert_eq!(history::parse(&set_aside), Ok(Vec::new()));
+    skip(dir.path(), 2, 6, Files::of(None)).expect("again");
+    assert!(skip(dir.path(), 6, 6, Files::of(None)).is_err_and(|why| why.says("timeline 6")));
+    skip(dir.path(), 6, 7, Files::of(None)).expect("the next is free");
+    assert!(!file(7).exists());
+}
+
+/// PostgreSQL takes the highest number for the newest timeline, and asks for its WAL for ever.
+#[test]
+fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let wal = server.wal_dir();
+    skip(&wal, 1, 3, Files::of(None)).expect("2 is skipped");
+    std::fs::write(file(&wal, 3), "1\t0/5000000\tled\n").expect("write");
+    skip(&wal, 3, 6, Files::of(None)).expect("4 and 5 are skipped");
+    assert_eq!(server.remove_skipped(), Ok(vec![5, 4]));
+    assert!(file(&wal, 2).exists() && file(&wal, 3).exists() && !file(&wal, 4).exists());
+    assert_eq!(server.remove_skipped(), Ok(Vec::new()));
+    std::fs::remove_dir_all(&wal).expect("it was there");
+    assert_eq!(server.remove_skipped(), Ok(Vec::new()));
+    std::fs::write(&wal, "").expect("write");
+    assert!(server.remove_skipped().is_err(), "it is no directory");
+}
+
+/// The archive takes the leader's way for each number between; pg_wal keeps a file that is no
+/// way.
+#[tokio::test]
+async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
+    std::fs::create_dir(&archive).expect("mkdir");
+    let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
+    std::fs::write(file(&wal, 2), "1\t0/3000000\tled\n").expect("write");
+    skip(&wal, 2, 5, Files::of(None)).expect("3 and 4 are skipped");
+    let own = "1\t0/3000000\tled\n\n2\t0/5000000\tled\n";
+    std::fs::write(file(&wal, 5), own).expect("write");
+    let ready = wal.join("archive_status/00000005.history.ready");
+    std::fs::write(&ready, "").expect("write");
+    let passage = server.archive_way_to(5, &by(&command)).await;
+    assert_eq!(passage, Ok(Passage::NotYet), "the end first");
+    std::fs::remove_file(&ready).expect("remove");
+    let passage = server.archive_way_to(5, &by(&command)).await;
+    assert_eq!(passage, Ok(Passage::Whole));
+    let archived = |number| {
+        history::parse(&std::fs::read_to_string(file(&archive, number)).expect("archived"))
+    };
+    assert_eq!(archived(3), history::parse(own));
+    assert_eq!(archived(4), history::parse(own));
+    assert_eq!(archived(2), history::parse("1\t0/3000000\tled\n"));
+    assert!(is_no_way(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
+    let passage = server.archive_way_to(5, &by("false")).await;
+    assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));
+    let passage = server.archive_way_to(5, &Archiving::Library).await;
+    assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]), "none runs");
+}
+
+/// The leader of timeline 5 ended when the archive had its own history, and a restore to `latest` ended at 2 for
+/// ever. Its daemon had also left a way in pg_wal, which a replica could follow into nothing.
+#[tokio::test]
+async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
+    std::fs::create_dir(&archive).expect("mkdir");
+    let ways = ["1\t0/3\ta\n", "1\t0/3\ta\n2\t0/5\tb\n", "1\t0/3\ta\n2\t0/5\tb\n5\t0/7\tc\n"];
+    for (number, way) in [(2, ways[0]), (3, NO_WAY), (4, ways[1]), (5, ways[1]), (6, ways[2])] {
+        std::fs::write(file(&wal, number), way).expect("write");
+    }
+    std::fs::write(file(&archive, 5), ways[1]).expect("write");
+    let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
+    assert_eq!(server.archive_way_to(6, &by(&command)).await, Ok(Passage::Whole));
+    let text = |dir: &Path, number| std::fs::read_to_string(file(dir, number)).ok();
+    let archived = [2, 3, 4].map(|number| text(&archive, number));
+    assert_eq!(archived, [ways[0], ways[1], ways[1]].map(|way| Some(way.to_owned())));
+    let no_way = Some(NO_WAY.to_owned());
+    assert_eq!([text(&wal, 3), text(&wal, 4)], [no_way.clone(), no_way]);
+    let again = server.archive_way_to(6, &by(&command)).await;
+    assert_eq!(again, Ok(Passage::Whole), "it has all of them: nobody is warned");
+}
+
+/// PostgreSQL hands a history to the archive only at the promotion, and a restore to that timeline failed.
+/// Source: greenplum-db/gpdb#16307.
+#[tokio::test]
+async fn a_history_of_a_time_without_an_archive_is_archived_later() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (own, archived) = (file(&server.wal_dir(), 2), dir.path().join("00000002.history"));
+    std::fs::write(own, "1\t0/3\ta\n").expect("write");
+    let command = format!("test ! -f {0}/%f && cp %p {0}/%f", dir.path().display());
+    let refused = server.archive_way_to(2, &by("false")).await;
+    assert!(matches!(refused, Ok(Passage::Lacks(numbers, _)) if numbers == [2]));
+    for _ in 0..2 {
+        assert_eq!(server.archive_way_to(2, &by(&command)).await, Ok(Passage::Whole));
+    }
+    assert!(archived.exists());
+}
+
+/// PostgreSQL takes histories first: it archived no WAL until a person had removed the note.
+#[tokio::test]
+async fn a_history_that_a_dead_daemon_gave_to_the_archiver_is_withdrawn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal_dir(), 2), "1\t0/3\ta\n").expect("write");
+    let waits = server.status_dir().join("00000002.history.ready");
+    for (note, passage) in [("", Passage::NotYet), ("surus\n", Passage::Whole)] {
+        std::fs::write(&waits, note).expect("write");
+        assert_eq!(server.archive_way_to(2, &by("true")).await, Ok(passage));
+    }
+    assert!(!waits.exists());
+}
+
+/// A reader would take one of those numbers for the newest timeline, and wait for its WAL for ever.
+#[tokio::test]
+async fn skipped_numbers_wait_for_the_leaders_own_history() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
+    let command = format!("test %f != 00000004.history && cp %p {}/%f", dir.path().display());
+    let refused = server.archive_way_to(4, &by(&command)).await;
+    assert!(matches!(refused, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));
+    assert!(!file(dir.path(), 2).exists() && !file(dir.path(), 3).exists());
+}
+
+/// PostgreSQL then refuses every copy, and a person has to put the file back.
+#[tokio::test]
+async fn a_leader_without_its_own_history_is_noticed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal_dir(), 3), "1\t0/3\ta\n").expect("write");
+    assert_eq!(server.archive_way_to(4, &Archiving::Off).await, Ok(Passage::Lost));
+    assert_eq!(server.archive_way_to(3, &Archiving::Off).await, Ok(Passage::Whole));
+}
+
+/// PostgreSQL refuses such a copy at each start ("requested timeline … is not a child of this server's history").
+#[test]
+fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let is_off = |checkpoint, end, label: Option<u64>| {
+        let (checkpoint, min_recovery_end) = (Lsn(checkpoint), Lsn(end));
+        let known = Control { timeline: 2, checkpoint, min_recovery_end, ..Control::default() };
+        let control = Control { min_recovery_timeline: if end > 0 { 2 } else { 0 }, ..known };
+        let label = label.map(|at| BackupLabel { checkpoint: Lsn(at), ..BackupLabel::default() });
+        server.is_off_the_newest_way(&control, label.as_ref()).expect("it can be read")
+    };
+    std::fs::write(file(&server.wal_dir(), 2), "1\t0/100\ta\n").expect("write");
+    assert!(!is_off(0x900, 0x900, None), "no newer one is known");
+    std::fs::write(file(&server.wal_dir(), 4), "1\t0/100\ta\n2\t0/500\tb\n").expect("write");
+    std::fs::write(file(&server.wal_dir(), 5), NO_WAY).expect("write");
+    assert!(!is_off(0x4ff, 0, None) && is_off(0x500, 0, None));
+    assert!(!is_off(0x4ff, 0x500, None) && is_off(0x4ff, 0x501, None));
+    assert!(!is_off(0x900, 0, Some(0x4ff)), "it recovers from where the copy was begun");
+    assert!(is_off(0x900, 0, Some(0x500)));
+}
+
+/// A member that was copied late has no older histories, and its replicas ask for all of them.
+#[tokio::test]
+async fn what_a_copy_lacks_is_filled_in() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
+    assert_eq!(server.archive_way_to(4, &Archiving::Off).await, Ok(Passage::Whole));
+    assert_eq!(server.history_text(2).expect("read").as_deref(), Some("1\t0/3\ta\n"));
+    assert_eq!(server.history_text(3).expect("read").as_deref(), Some(NO_WAY));
+}
+
+/// A late copy of an old cluster lacks hundreds, and each is made durable.
+#[tokio::test]
+async fn many_histories_keep_no_other_change_waiting() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, off) = (Server::example(dir.path()), Archiving::Off);
+    let (wal, last) = (server.wal_dir(), server.wal_dir().join("00000027.history"));
+    std::fs::write(wal.join("00000028.history"), "39\t0/3\ta\n").expect("write");
+    let seen = last.clone();
+    let other = server.held.changing(move || seen.exists());
+    let (filled, waited) = tokio::join!(server.archive_way_to(40, &off), other);
+    assert_eq!((filled, waited), (Ok(Passage::Whole), Ok(false)));
+    assert!(last.exists());
+}
+
+#[tokio::test]
+async fn histories_are_written_in_their_turn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (wal, own, off) = (server.wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
+    std::fs::write(file(&wal, 4), own).expect("write");
+    let fills = server.archive_way_to(4, &off);
+    assert_eq!(comes_early(&server, &file(&wal, 3), fills).await, (false, Ok(Passage::Whole)));
+    let asked = dir.path().join("asked");
+    let command = by(&format!("touch {}", asked.display()));
+    let archives = server.archive_history(&command, (3, false), own);
+    assert_eq!(comes_early(&server, &asked, archives).await, (false, Ok(())));
+    assert!(asked.exists() && file(&wal, 3).exists());
+}
+
+/// Between two turns the data may have been rewound, and have come to that timeline by another way.
+#[test]
+fn histories_of_a_way_that_was_left_are_not_written() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n").expect("write");
+    server.fill(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
+    assert!(!file(&server.wal_dir(), 2).exists());
+}

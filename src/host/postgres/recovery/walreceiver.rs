@@ -1,0 +1,124 @@
+//! The end of the process by which a standby receives WAL, and confirms it.
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::postgres::Server;
+use surus_pure::problem::{Problem, problem};
+
+/// Pause between two looks.
+const STEP: Duration = Duration::from_millis(10);
+/// Limit for the process to end.
+const END_MAX: Duration = Duration::from_secs(5);
+/// Time from its first order to end after which it counts as one that does not react, and is killed: it could go on and
+/// confirm commits. PostgreSQL then ends all sessions and recovers anew. What the standby held counts all the same
+/// ([`Server::held_wal`]).
+const REACTS_WITHIN: Duration = Duration::from_secs(3);
+/// Looks in a row that have to find no such process. Recovery may have asked for one in the moment in which it was
+/// told to read the files, and that one shows a little later.
+const LOOKS: u32 = 3;
+
+/// The upstream as a new statement sees it, and the process that receives WAL.
+const RECEIVER: &str = "SELECT pg_catalog.current_setting('primary_conninfo'),
+    (SELECT pid FROM pg_catalog.pg_stat_activity WHERE backend_type = 'walreceiver' LIMIT 1)";
+
+impl Server {
+    /// Waits until a standby whose files name no upstream receives no WAL. Recovery itself ends the receiver only
+    /// when it needs more WAL, which a long query or a pause of replay may put off: so it is ended here.
+    ///
+    /// # Errors
+    /// The files are not in force or the process has not ended in time, or PostgreSQL does not answer.
+    pub async fn end_receiver(&self) -> Result<(), Problem> {
+        let begun = Instant::now();
+        // A new one, though that takes its time: an older one may have read the files before the postmaster has.
+        let session = self.session("Surus detach").await?;
+        let (mut absent, mut ordered) = (0, None);
+        loop {
+            let rows = session.rows(RECEIVER).await?;
+            let row = rows.first().ok_or("PostgreSQL did not say whether it receives WAL")?;
+            let is_pointed = row.get(0).is_some_and(|upstream| !upstream.is_empty());
+            let receiver: Option<i32> = row.get(1).and_then(|pid| pid.parse().ok());
+            absent = if is_pointed || receiver.is_some() { 0 } else { absent + 1 };
+            if absent == LOOKS {
+                return Ok(());
+            }
+            if let Some(pid) = receiver.filter(|_| !is_pointed) {
+                self.end_child(pid, next_order(&mut ordered)).await?;
+            }
+            if ordered.unwrap_or(begun).elapsed() > END_MAX {
+                return Err(problem!(
+                    "the standby still receives WAL {END_MAX:?} after the reload"
+                ));
+            }
+            tokio::time::sleep(STEP).await;
+        }
+    }
+
+    /// Signals a process of this server. One that has ended already is no failure.
+    async fn end_child(&self, pid: i32, signal: Signal) -> Result<(), Problem> {
+        let Some(postmaster) = self.hold_postmaster().await? else { return Ok(()) };
+        if let Some(child) = postmaster.child(pid)? {
+            child.signal(signal).ok();
+        }
+        Ok(())
+    }
+}
+
+/// `ordered`: the time of the first order; `None`: there was none. A busy server may take seconds to show the process.
+fn next_order(ordered: &mut Option<Instant>) -> Signal {
+    let reacts = ordered.get_or_insert_with(Instant::now).elapsed() < REACTS_WITHIN;
+    if reacts { Signal::TERM } else { Signal::KILL }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+    use crate::postgres::testing::{Process, answering};
+
+    /// Until PostgreSQL has read its files it may stream from the old leader again, and confirm commits that the next
+    /// one lacks. Promise P2.
+    #[tokio::test]
+    async fn a_standby_has_not_left_while_its_upstream_is_in_force() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let looks = Arc::new(AtomicU32::new(0));
+        let seen = looks.clone();
+        let connection = answering(move |question| {
+            let is_look = question.contains("primary_conninfo");
+            let number = looks.fetch_add(u32::from(is_look), Ordering::SeqCst);
+            let upstream = if number < 5 { "host=n1" } else { "" };
+            vec![upstream.to_owned(), String::new()]
+        });
+        let server = Server { connection: connection.await, ..Server::example(dir.path()) };
+        server.end_receiver().await.expect("nothing is received");
+        assert_eq!(seen.load(Ordering::SeqCst), 8, "three more looks find no such process");
+    }
+
+    /// A kill costs a healthy standby all its sessions, and its place among those that may lead until it has recovered.
+    #[test]
+    fn only_a_receiver_that_was_told_to_end_is_killed() {
+        let mut ordered = None;
+        assert!(next_order(&mut ordered) == Signal::TERM && ordered.is_some());
+        let mut long_ago = Instant::now().checked_sub(REACTS_WITHIN);
+        assert!(long_ago.is_some(), "the machine runs for longer");
+        assert!(next_order(&mut long_ago) == Signal::KILL);
+    }
+
+    /// The pid that PostgreSQL has named may be another program's by now.
+    #[tokio::test]
+    async fn only_a_process_of_this_server_is_ended() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let _postmaster = Process::start(&server, "postgres", "");
+        let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
+        server
+            .end_child(other.id().cast_signed(), Signal::TERM)
+            .await
+            .expect("there is nothing to do");
+        let ended = other.kill().and_then(|()| other.wait()).expect("it ends");
+        assert_eq!(ended.signal(), Some(libc::SIGKILL), "not by the order to the receiver");
+    }
+}

@@ -1,0 +1,271 @@
+//! Questions to another server: identity, timeline and history.
+//!
+//! Asked by IDENTIFY_SYSTEM and TIMELINE_HISTORY over a replication connection, because that is
+//! what a replication role may do with nothing but its default rights; the SQL functions with the
+//! same answers need a superuser. tokio-postgres cannot open such a connection, psql can, with
+//! every authentication method and TLS setting that the walreceiver itself would use; it comes
+//! in the same package as pg_basebackup.
+use std::time::Duration;
+
+use crate::postgres::Server;
+use crate::postgres::client::session::identifier;
+use crate::postgres::process::command::{Program, quoted};
+use crate::postgres::provision::basebackup::Remote;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::history::{self, Divergence, Left, Lineage, Switch, divergence};
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
+
+/// SQLSTATEs: words may be in any language, codes are the same in all.
+const OBJECT_IN_USE: &str = "55006";
+/// With what follows it in a verbose message: a slot's name may have these digits, too.
+const DUPLICATE_OBJECT: &str = "42710:";
+/// psql's exit code where no connection came about.
+const NO_CONNECTION: i32 = 2;
+/// Limit for one run of psql, connecting included.
+const ANSWER: Duration = Duration::from_secs(10);
+
+impl Server {
+    /// The lineage of the server at `from`, asked as a replication user.
+    pub async fn lineage(&self, from: &Remote) -> Result<Lineage, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let answer = self.ask(from, "IDENTIFY_SYSTEM").run().await?.stdout;
+        let mut lineage = identified(&answer)?;
+        if lineage.timeline > 1 {
+            let question = format!("TIMELINE_HISTORY {}", lineage.timeline);
+            let answer = self.ask(from, &question).run().await?.stdout;
+            let (_, text) = answer.split_once('|').ok_or("the timeline history has no content")?;
+            lineage.history = history::parse(text)?;
+        }
+        Ok(lineage)
+    }
+
+    /// Identity and version of the server at `from`, and whether it accepts writes.
+    pub async fn probe(&self, from: &Remote) -> Result<Probe, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let questions =
+            ["IDENTIFY_SYSTEM", "SHOW server_version_num", "SHOW transaction_read_only"];
+        let answer = self.ask_all(from, &questions).run().await?.stdout;
+        probed(&answer)
+    }
+
+    /// Creates a physical slot on the server at `from` unless it exists; true when it was created.
+    /// The default rights of a replication role suffice.
+    pub async fn ensure_remote_slot(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let create = format!("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL", identifier(slot));
+        let program = self.ask(from, &create).args(["-v", "VERBOSITY=verbose"]);
+        let name = program.name();
+        let answer = program.run_any(&mut |_, _| true).await?;
+        if answer.code != 0 && quoted(&answer.tail).contains(DUPLICATE_OBJECT) {
+            return Ok(false);
+        }
+        answer.successful(&name).map(|_| true)
+    }
+
+    /// True when a client streams by this slot of the server at `from`. Found by trying to take it,
+    /// at a position that no server reaches: nothing is sent, and the slot stays as it is.
+    pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
+        let program = self.ask(from, &take).args(["-v", "VERBOSITY=sqlstate"]);
+        let answer = program.run_any(&mut |_, _| true).await?;
+        let said = quoted(&answer.tail);
+        if answer.code == NO_CONNECTION || answer.code < 0 {
+            return Err(problem!("could not see whether the slot `{slot}` is in use{said}"));
+        }
+        Ok(said.contains(OBJECT_IN_USE))
+    }
+
+    /// Compares the stopped cluster's history with that of `leader`. `replayed`: last known replay
+    /// position of a standby, where that is further than its control file says.
+    pub async fn check_divergence(
+        &self,
+        leader: &Lineage,
+        replayed: Option<Lsn>,
+    ) -> Result<Divergence, Problem> {
+        let found = self.inspect().await?;
+        let control = found.control.ok_or("the data directory has no readable control file")?;
+        if control.system_identifier != leader.system_identifier {
+            return Err(problem!(
+                "our cluster is {}, the leader's is {}: they are not copies of each other",
+                control.system_identifier,
+                leader.system_identifier
+            ));
+        }
+        let (timeline, end) = control.position();
+        // A signal file decides on the next start, the control file shows the last state. A fresh
+        // copy carries its source's control file, and recovers like a standby.
+        let left = if !control.out_of_recovery() || found.backup_label.is_some() {
+            Left::Standby { end: end.max(replayed.unwrap_or_default()) }
+        } else if control.clean() {
+            Left::CleanPrimary { checkpoint: control.checkpoint }
+        } else {
+            Left::CrashedPrimary
+        };
+        let ours = self.own_history(timeline)?;
+        Ok(divergence(timeline, ours.as_deref(), left, leader))
+    }
+
+    /// Checks whether this server was a primary on the timeline of `leader`, which accepts writes as well: a person
+    /// made one of them a primary. No history file tells the two apart, and pg_rewind finds nothing to do. The leader may
+    /// have left that timeline since, where ours was none that this member led on: `has_led` knows that by its number
+    /// and history.
+    ///
+    /// A copy of the stopped leader's files has its control file, and has written nothing. It does not count before this
+    /// node has given it a number, which its first start does, nor as long as that start's signal file lies there. One
+    /// that is a standby again counts if it was seen to accept writes.
+    pub async fn wrote_beside(
+        &self,
+        leader: &Lineage,
+        has_led: impl Fn(u32, &[Switch]) -> bool,
+    ) -> Result<Option<String>, Problem> {
+        let copy = self.copy_id().await?;
+        let (ran_here, seen_on) = (self.knows_copy(copy).await?, self.beside_on(copy).await?);
+        match self.inspect().await?.data {
+            DataDirectory::Present { timeline, was_primary, .. }
+                if ran_here && (was_primary || seen_on == Some(timeline)) =>
+            {
+                let way = self.own_history(timeline)?.unwrap_or_default();
+                let by_hand = seen_on == Some(timeline) && !has_led(timeline, &way);
+                Ok(history::wrote_beside(timeline, Left::CrashedPrimary, by_hand, leader))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks whether the leader's timeline of our number is another one than ours, which a standby
+    /// that streams it does not notice; the text says how they differ.
+    pub async fn namesake(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
+        let timeline = self.control().await?.position().0;
+        Ok(history::namesake(timeline, self.own_history(timeline)?.as_deref(), leader))
+    }
+
+    /// Parents of `timeline` by its history file; `None` where that is absent.
+    pub fn own_history(&self, timeline: u32) -> Result<Option<Vec<Switch>>, Problem> {
+        let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
+        self.files().read(&file)?.map(|text| history::parse(&text)).transpose()
+    }
+
+    fn ask(&self, from: &Remote, question: &str) -> Program {
+        self.ask_all(from, &[question])
+    }
+
+    fn ask_all(&self, from: &Remote, questions: &[&str]) -> Program {
+        // After a dead host of a list, half of the time remains for the next one.
+        let connect_s = ANSWER.as_secs() / 2;
+        let conninfo = format!("{} connect_timeout={connect_s} replication=true", from.conninfo);
+        let program = self
+            .tool("psql")
+            .args(["-X", "-A", "-t", "-w", "-F", "|", "-v", "ON_ERROR_STOP=1"])
+            .args(questions.iter().flat_map(|question| ["-c", question]))
+            .args(["-d".to_owned(), conninfo])
+            .timeout(ANSWER);
+        match self.passfile_env(&from.passfile) {
+            Some((name, path)) => program.env(name, path),
+            None => program,
+        }
+    }
+}
+
+/// Answer of a server to a replication client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// System identifier, timeline and position; the history is not asked for and empty.
+    pub lineage: Lineage,
+    /// `server_version_num`: 150018 is 15.18.
+    pub server_version: u32,
+    /// True when `transaction_read_only` is off: out of recovery, and not read-only by default.
+    pub accepts_writes: bool,
+}
+
+/// Parses the answers to the questions of [`Server::probe`], one a line.
+pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
+    let mut lines = answer.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lineage = identified(lines.next().unwrap_or_default())?;
+    let version = lines.next().and_then(|text| text.parse().ok());
+    let (Some(server_version), Some(read_only)) = (version, lines.next()) else {
+        return Err(problem!("the server did not say what it is: `{}`", answer.trim()));
+    };
+    Ok(Probe { lineage, server_version, accepts_writes: read_only == "off" })
+}
+
+/// `system identifier|timeline|position|database`
+fn identified(answer: &str) -> Result<Lineage, Problem> {
+    let wrong = || format!("IDENTIFY_SYSTEM was answered by `{}`", answer.trim());
+    let mut fields = answer.trim().split('|');
+    let mut next = || fields.next().ok_or_else(wrong);
+    Ok(Lineage {
+        system_identifier: next()?.to_owned(),
+        timeline: next()?.parse().map_err(|_| wrong())?,
+        position: next()?.parse().map_err(|_| wrong())?,
+        history: Vec::new(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::{control_data, with_programs};
+
+    /// It is in use where the server says so; without an answer that is unknown.
+    #[tokio::test]
+    async fn a_slot_is_busy_if_it_cannot_be_taken_for_that_reason() {
+        let refused = |state: &str| format!("echo 'ERROR:  {state}' >&2; exit 1");
+        let (busy, ahead) = (refused(OBJECT_IN_USE), refused("22023"));
+        let (away, killed) = (String::from("exit 2"), String::from("kill -9 $$"));
+        let answers = [(busy, Ok(true)), (ahead, Ok(false)), (away, Err(())), (killed, Err(()))];
+        for (script, is_busy) in answers {
+            let dir = tempfile::tempdir().expect("a directory");
+            let server = with_programs(dir.path(), &[("psql", script.as_str())]);
+            let seen = server.remote_slot_is_busy(&Remote::default(), "one").await;
+            assert_eq!(seen.map_err(drop), is_busy, "{script}");
+        }
+    }
+
+    /// The copy would begin without it, and find its WAL gone.
+    #[tokio::test]
+    async fn a_slot_exists_where_the_server_says_so() {
+        for (said, exists) in [("42710: it \"s\" exists", true), ("53400: no \"s42710\"", false)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let script = format!("echo 'ERROR:  {said}' >&2; exit 1");
+            let server = with_programs(dir.path(), &[("psql", script.as_str())]);
+            let made = server.ensure_remote_slot(&Remote::default(), "s").await;
+            assert_eq!(made == Ok(false), exists, "{said}");
+        }
+    }
+
+    /// It has the control file of its source: as a crashed primary it would be rewound or removed, and it only has to
+    /// recover.
+    #[tokio::test]
+    async fn a_copy_that_has_never_run_is_judged_as_a_standby() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("in production");
+        let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
+        let write = |name: &str, text: &str| {
+            std::fs::write(server.data_dir.join(name), text).expect("written");
+        };
+        let diverges = async |cluster: &str| {
+            let history = vec![Switch { timeline: 1, at: Lsn(0x400_0000) }];
+            let system_identifier = String::from(cluster);
+            let leader = Lineage { system_identifier, timeline: 2, history, ..Lineage::default() };
+            server.check_divergence(&leader, None).await.map(|found| found.yes)
+        };
+        write("PG_VERSION", "15");
+        assert_eq!(diverges("7000000000000000007").await, Ok(true), "it crashed");
+        write("backup_label", "START WAL LOCATION: 0/3000028\nCHECKPOINT LOCATION: 0/3000060\n");
+        assert_eq!(diverges("7000000000000000007").await, Ok(false));
+        let refused = diverges("7000000000000000008").await.expect_err("another cluster");
+        assert!(refused.says("not copies of each other"), "{refused}");
+    }
+
+    #[test]
+    fn reads_an_identity() {
+        let lineage = identified("7575292331414216201|3|0/3000148|\n").expect("whole");
+        assert_eq!((lineage.timeline, lineage.position.0), (3, 0x300_0148));
+        let probe = probed("7575292331414216201|3|0/3000148|\n150018\noff\n").expect("whole");
+        assert_eq!((probe.server_version, probe.accepts_writes), (150_018, true));
+        assert!(probed("7575292331414216201|3|0/3000148|\n150018\n").is_err());
+        assert!(identified("").is_err() && identified("1|x|0/0|").is_err());
+    }
+}

@@ -1,0 +1,94 @@
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use super::*;
+use crate::postgres::testing::{answering, control_data, with_programs};
+
+/// PostgreSQL breaks its lines after 76 characters.
+#[test]
+fn the_state_of_a_slot_is_read_over_its_lines() {
+    assert_eq!(bytes_of("c2xv\ndA==\n"), Ok(b"slot".to_vec()));
+    assert!(bytes_of("c2xv*").is_err());
+}
+
+#[test]
+fn wanted_slots_are_put_into_place_while_there_is_room() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let place = server.data_dir.join("pg_replslot");
+    fs::create_dir_all(place.join("at_work")).expect("mkdir");
+    let state = slot_state::example();
+    for name in ["a", "at_work", "b", "c"] {
+        fs::write(server.staged(name), BASE64_STANDARD.encode(&state)).expect("staged");
+    }
+    let wanted = ["at_work", "b", "c"].map(String::from);
+    assert_eq!(server.install_slots(&wanted, 2), Ok(vec!["b".into()]));
+    assert_eq!(fs::read(place.join("b/state")).expect("it is there"), state);
+    assert!(!place.join("a").exists() && !place.join("c").exists());
+    assert_eq!(server.has_logical_slots(), Ok(true));
+    assert_eq!(server.install_slots(&wanted, 9), Ok(vec![]), "each is tried once");
+}
+
+/// With it its snapshot has gone, and a consumer of the copy would miss changes. Nor is one whose WAL is not here.
+#[tokio::test]
+async fn a_slot_that_moves_while_it_is_read_is_not_taken() {
+    for (moves, has_wal) in [(false, true), (true, true), (false, false)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("in archive recovery");
+        let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
+        let number = if has_wal { 3 } else { 4 };
+        let segment = server.data_dir.join(format!("pg_wal/00000001000000000000000{number}"));
+        fs::write(segment, "").expect("written");
+        let looks = AtomicU32::new(0);
+        let source = answering(move |question| {
+            if !question.contains("/state") {
+                return vec![String::new()];
+            }
+            let has_moved = looks.fetch_add(1, Ordering::SeqCst) > 0 && moves;
+            let state = if has_moved { Vec::new() } else { slot_state::example() };
+            vec![BASE64_STANDARD.encode(state)]
+        });
+        let is_taken = has_wal && !moves;
+        assert_eq!(server.stage_slot(&source.await, "a").await, Ok(is_taken));
+        assert_eq!(server.staged("a").exists(), is_taken);
+    }
+}
+
+/// Without its WAL the copy of a slot could not be used.
+#[test]
+fn the_wal_of_a_slot_is_looked_for_on_every_timeline() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let segment = server.data_dir.join("pg_wal/000000020000000000000003");
+    fs::write(segment, "").expect("written");
+    let has = |lsn| server.has_wal(Lsn(lsn), 16 << 20);
+    let found = [0x2ff_ffff, 0x300_0028, 0x400_0000].map(has);
+    assert_eq!(found, [Ok(false), Ok(true), Ok(false)]);
+}
+
+/// The example begins at 0/3000028.
+#[test]
+fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let snapshots = server.data_dir.join("pg_logical/snapshots");
+    fs::create_dir_all(&snapshots).expect("mkdir");
+    fs::create_dir(server.data_dir.join("pg_replslot")).expect("mkdir");
+    let (slot, snapshot) = (slot_state::example(), b"under way");
+    let text = [&slot[..], snapshot].map(|bytes| BASE64_STANDARD.encode(bytes)).join("\n:");
+    fs::write(server.staged("a"), text).expect("staged");
+    assert_eq!(server.install_slots(&["a".into()], 2), Ok(vec!["a".into()]));
+    assert_eq!(fs::read(snapshots.join("0-3000028.snap")).expect("it is there"), snapshot);
+}
+
+/// The daemon may end while it writes one, and then no start would go on.
+#[test]
+fn half_a_slot_of_an_earlier_attempt_is_not_in_the_way() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let place = server.data_dir.join("pg_replslot");
+    fs::create_dir_all(place.join("a.tmp/half")).expect("mkdir");
+    let state = BASE64_STANDARD.encode(slot_state::example());
+    fs::write(server.staged("a"), state).expect("staged");
+    assert_eq!(server.install_slots(&["a".into()], 9), Ok(vec!["a".into()]));
+    assert_eq!(fs::read_dir(place.join("a")).expect("it is there").count(), 1);
+}

@@ -1,0 +1,7 @@
+//! Queries and configures replication: status, slots, roles and synchronous standbys.
+pub mod identify_system;
+pub(crate) mod logical_slots;
+pub mod physical_slots;
+pub mod roles;
+pub mod status;
+pub mod sync_standby;

@@ -1,0 +1,135 @@
+//! The roles that replication and rewinding need: created or altered, their passwords never logged.
+use postgres_protocol::password;
+
+use crate::postgres::Server;
+use crate::postgres::client::session::{Session, identifier, literal};
+use surus_pure::config::Secret;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// A role as it is to be.
+#[derive(Clone, Debug)]
+pub struct Role {
+    /// Name of the role; an empty one is an error.
+    pub name: String,
+    /// Password to set; `None` leaves it as it is.
+    pub password: Option<Secret>,
+    /// Attributes and grants that it gets.
+    pub kind: RoleKind,
+}
+
+/// Purpose of a role, which decides on its attributes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleKind {
+    Superuser,
+    Replication,
+    /// LOGIN, and EXECUTE on the functions that pg_rewind calls.
+    Rewind,
+}
+
+/// Settings that keep this session out of logs and statistics views, and free of waits for
+/// standbys.
+const QUIET: &str = "SET log_statement TO none; SET log_min_duration_statement TO -1; \
+    SET log_min_duration_sample TO -1; SET log_duration TO off; \
+    SET log_min_error_statement TO panic; SET track_activities TO off; \
+    SET pg_stat_statements.track_utility TO off; SET pgaudit.log TO none; \
+    SET synchronous_commit TO local";
+
+/// Functions that pg_rewind calls on its source.
+const REWIND_FUNCTIONS: [&str; 4] = [
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+];
+
+impl Server {
+    /// Creates or alters each role in order. The server only ever sees password verifiers.
+    pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
+        // A cluster that is being created, or was restored for hours, would be given up for one late login.
+        let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
+        session.run(QUIET).await?;
+        let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
+        for role in roles {
+            create_or_alter(&session, role, md5)
+                .await
+                .context(format_args!("role `{}`", role.name))?;
+        }
+        Ok(())
+    }
+}
+
+async fn create_or_alter(session: &Session, role: &Role, md5: bool) -> Result<(), Problem> {
+    if role.name.is_empty() {
+        return Err("it has no name: set its username".into());
+    }
+    let find = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", literal(&role.name));
+    let verb = if session.value(&find).await?.is_some() { "ALTER" } else { "CREATE" };
+    session.run(&statement(verb, role, md5)).await?;
+    if role.kind == RoleKind::Rewind {
+        for function in REWIND_FUNCTIONS {
+            let to = identifier(&role.name);
+            session
+                .run(&format!("GRANT EXECUTE ON FUNCTION pg_catalog.{function} TO {to}"))
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+fn statement(verb: &str, role: &Role, md5: bool) -> String {
+    let attributes = match role.kind {
+        RoleKind::Superuser => "SUPERUSER LOGIN",
+        RoleKind::Replication => "REPLICATION LOGIN",
+        RoleKind::Rewind => "LOGIN",
+    };
+    let secret = role.password.as_ref().map(|secret| {
+        let bytes = secret.0.as_bytes();
+        let verifier =
+            if md5 { password::md5(bytes, &role.name) } else { password::scram_sha_256(bytes) };
+        format!(" PASSWORD {}", literal(&verifier))
+    });
+    let name = identifier(&role.name);
+    format!("{verb} ROLE {name} WITH {attributes}{}", secret.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::answering;
+
+    /// PostgreSQL logs a statement that fails, with the verifier in it.
+    /// Spec: QC-24.
+    #[tokio::test]
+    async fn a_session_is_out_of_the_log_before_it_sends_passwords() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (asks, asked) = std::sync::mpsc::channel();
+        let connection = answering(move |question| {
+            asks.send(question.to_owned()).ok();
+            vec![String::new()]
+        });
+        let server = Server { connection: connection.await, ..Server::example(dir.path()) };
+        let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
+        let role = Role { name, password, kind: RoleKind::Replication };
+        server.create_roles(&[role]).await.expect("it answers");
+        let asked: Vec<String> = asked.try_iter().collect();
+        let first = |text: &str| asked.iter().position(|question| question.contains(text));
+        let quiet = first("log_min_error_statement TO panic").expect("it says so");
+        assert!(first("synchronous_commit TO local").is_some(), "it would wait for a standby");
+        assert!(first("PASSWORD").is_some_and(|sends| quiet < sends), "{asked:?}");
+    }
+
+    /// Spec: P-2.
+    #[test]
+    fn passwords_are_not_in_the_statement() {
+        let role = Role {
+            name: "rep\"l".into(),
+            password: Some(Secret("hunter2".into())),
+            kind: RoleKind::Replication,
+        };
+        let text = statement("CREATE", &role, false);
+        assert!(text.starts_with("CREATE ROLE \"rep\"\"l\" WITH REPLICATION LOGIN PASSWORD"));
+        assert!(text.contains("SCRAM-SHA-256$") && !text.contains("hunter2"));
+        let hash = "'md5b22df6b22021bb8a6746804cb4c055bf'"; // of `hunter2` and the name
+        assert!(statement("ALTER", &role, true).contains(hash));
+    }
+}

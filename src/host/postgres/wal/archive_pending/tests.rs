@@ -1,0 +1,259 @@
+use super::*;
+use crate::postgres::testing::comes_early;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// All that is kept is offered, however many the archive refuses.
+async fn offer(server: &Server, command: &str) -> Handed {
+    server.offer_kept(&by(command), MINUTE, &mut String::new()).await.expect("offered")
+}
+
+fn by(command: &str) -> Archiving {
+    Archiving::Command(command.to_owned())
+}
+
+fn segment(server: &Server, number: u32) -> String {
+    let name = format!("0000000100000000{number:08X}");
+    fs::write(server.data_dir.join("pg_wal").join(&name), format!("{number}")).expect("write");
+    fs::write(server.status_dir().join(format!("{name}.ready")), "").expect("write");
+    name
+}
+
+#[test]
+fn histories_come_first_and_strange_names_never() {
+    let names = [
+        "000000010000000000000002",
+        "00000002.history",
+        "$(x)0000000000000000",
+        "000000010000000000000001",
+    ];
+    let names = in_order(names.map(str::to_owned).to_vec());
+    assert_eq!(names[0], "00000002.history");
+    assert_eq!(names[1], "000000010000000000000001");
+    assert_eq!(names.len(), 3);
+}
+
+/// The archive has the first, then goes out of order, then is mended.
+#[tokio::test]
+async fn what_the_archive_refuses_is_kept_and_offered_again() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
+    let archive = dir.path().join("archive");
+    fs::create_dir(&archive).expect("mkdir");
+    let to = archive.display();
+    let mended = format!("cp %p {to}/%f");
+    let refuses = format!("case %f in *1) cp %p {to}/%f;; *) false;; esac");
+    let waiting = server.waiting_for_archive().expect("read");
+    assert_eq!(waiting, names);
+    let handed = server.hand_to_archive(&refuses, waiting, MINUTE).await.expect("handed");
+    assert_eq!((&handed.archived[..], &handed.left[..]), (&names[..1], &names[1..]));
+    let place = server.keep_unarchived(&handed.left, Originals::Stay).await.expect("kept");
+    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    fs::write(server.data_dir.join("pg_wal").join(&names[1]), "recycled").expect("write");
+    assert_eq!(server.kept_for_archive().expect("read"), names[1..]);
+    assert_eq!(offer(&server, "false").await.left, names[1..]);
+    let offered = offer(&server, &mended).await;
+    assert_eq!(offered.archived, names[1..]);
+    assert_eq!(fs::read_to_string(archive.join(&names[1])).expect("archived"), "2");
+    assert!(!place.exists());
+}
+
+/// The former leader followed the next one a minute later. Source: patroni/patroni#1905.
+#[tokio::test]
+async fn an_archive_that_hangs_is_asked_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (names, begun) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
+    let handed = server.hand_to_archive("exec sleep 60", names.clone(), MINUTE / 4).await;
+    assert_eq!(handed.expect("handed").left, names);
+    assert!(begun.elapsed() < MINUTE / 6, "it took {:?}", begun.elapsed());
+}
+
+/// The command is that of PostgreSQL's manual.
+#[tokio::test]
+async fn a_file_that_the_archive_has_already_keeps_no_others_waiting() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
+    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    let archive = dir.path().join("archive");
+    fs::create_dir(&archive).expect("mkdir");
+    fs::write(archive.join(&names[0]), "1").expect("written");
+    let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
+    let offered = offer(&server, &command).await;
+    assert_eq!((&offered.archived[..], &offered.left[..]), (&names[1..], &names[..1]));
+}
+
+/// The archive may take all its time to refuse the first ones, which it has already.
+#[tokio::test]
+async fn the_next_offer_begins_where_time_ran_out() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
+    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    let (command, mut last) = (by("case %f in *3) true;; *) false;; esac"), String::new());
+    for (archived, refused) in [(0, 0), (0, 1), (1, 0)] {
+        let offered = server.offer_kept(&command, Duration::ZERO, &mut last).await;
+        let offered = offered.expect("offered");
+        assert_eq!((offered.archived.len(), &last), (archived, &names[refused]));
+    }
+    assert_eq!(server.kept_for_archive().expect("read"), names[..2]);
+}
+
+#[tokio::test]
+async fn wal_that_is_kept_is_archived_from_a_directory_of_any_name() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(&dir.path().join("my server's"));
+    let archive = dir.path().join("archive");
+    fs::create_dir(&archive).expect("mkdir");
+    for (number, path) in [(1, "%p"), (2, "\"%p\"")] {
+        let names = [segment(&server, number)];
+        server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+        let command = format!("cp {path} {}/%f", archive.display());
+        assert_eq!(offer(&server, &command).await.archived, names);
+        assert!(archive.join(&names[0]).exists());
+    }
+}
+
+/// A command that writes the data directory before the path never took a kept file, nor did pgBackRest with
+/// `archive-async`. Source: patroni/patroni#430.
+#[tokio::test]
+async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (data, archive) = (server.data_dir.clone(), dir.path().join("archive"));
+    fs::create_dir(&archive).expect("mkdir");
+    let to = archive.display();
+    let names = [segment(&server, 1), segment(&server, 2)];
+    let place = server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    let waits = "test -e $(dirname %p)/archive_status/%f.ready";
+    let command = format!("{waits} && cp {}/%p {to}/%f", data.display());
+    assert_eq!(offer(&server, &command).await.archived, names);
+    assert!(archive.join(&names[1]).exists() && !place.exists());
+
+    // What is above a data directory behind a link is not what is above the link.
+    let other = dir.path().join("other");
+    fs::create_dir(&other).expect("mkdir");
+    fs::rename(&data, other.join("disk")).expect("moved");
+    std::os::unix::fs::symlink(other.join("disk"), &data).expect("a link");
+    let names = [segment(&server, 3)];
+    server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    assert_eq!(offer(&server, &format!("cp %p {to}/%f")).await.archived, names);
+}
+
+/// An archiver that works ahead would fail at a note without its file, for ever.
+#[tokio::test]
+async fn a_kept_file_outlives_the_note_that_it_waits() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names = [segment(&server, 1)];
+    let place = server.keep_unarchived(&names, Originals::Stay).await.expect("kept");
+    let in_the_way = place.join(format!("archive_status/{}.ready", names[0]));
+    fs::create_dir_all(in_the_way).expect("mkdir");
+    let offered = server.offer_kept(&by("true"), ONE_MAX, &mut String::new()).await;
+    assert!(offered.is_err() && place.join(&names[0]).exists());
+}
+
+/// A second cluster in the same place begins with the same names.
+#[tokio::test]
+async fn kept_wal_of_an_earlier_cluster_stays() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let name = segment(&server, 1);
+    let (wal, place) = (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir());
+    let names = [name.clone()];
+    for (content, originals) in [
+        ("first", Originals::Stay),
+        ("first", Originals::Stay),
+        ("second", Originals::Stay),
+        ("third", Originals::Go),
+    ] {
+        fs::write(&wal, content).expect("written");
+        server.keep_unarchived(&names, originals).await.expect("kept");
+    }
+    let text = |end: &str| fs::read_to_string(place.join(format!("{name}{end}")));
+    let texts = ["", ".1", ".2"].map(|end| text(end).expect("there"));
+    assert_eq!(texts, ["third", "first", "second"]);
+    assert!(text(".3").is_err());
+    assert_eq!(server.kept_for_archive().expect("read"), names);
+}
+
+/// Else the next attempt would remove what was to be kept.
+#[tokio::test]
+async fn a_move_that_was_begun_stays_noted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let waiting = [segment(&server, 1)];
+    let mark = format!("move-aside failed {}", server.data_dir.display());
+    server.mark_unfinished(&mark).expect("noted");
+    server.keep_unarchived(&waiting, Originals::Go).await.expect("kept");
+    assert_eq!(server.unfinished(), Ok(Some(mark)));
+    assert_eq!(server.kept_for_archive().expect("read"), waiting);
+}
+
+/// The thread of a removal that was called off works on for a moment: its mark would condemn the next copy.
+#[tokio::test]
+async fn a_removal_is_noted_in_its_turn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let (waiting, looks) = ([segment(&server, 1)], server.clone());
+    let earlier = server.held.changing(move || {
+        std::thread::sleep(Duration::from_millis(300));
+        looks.unfinished()
+    });
+    let (seen, kept) = tokio::join!(earlier, server.keep_unarchived(&waiting, Originals::Go));
+    kept.expect("kept");
+    assert_eq!((seen, server.unfinished()), (Ok(Ok(None)), Ok(Some(CLEARING.into()))));
+}
+
+#[tokio::test]
+async fn wal_is_moved_in_its_turn() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let name = segment(&server, 1);
+    let (from, to) = (server.data_dir.join("pg_wal").join(&name), dir.path().join(&name));
+    let moves = server.move_wal(&from, to.clone());
+    assert_eq!(comes_early(&server, &to, moves).await, (false, Ok(())));
+    let done = server.status_dir().join(format!("{name}.done"));
+    let marks = server.mark_archived(&name);
+    assert_eq!(comes_early(&server, &done, marks).await, (false, Ok(())));
+    assert!(to.exists() && done.exists() && !from.exists());
+}
+
+#[tokio::test]
+async fn an_archive_that_refuses_twice_is_not_asked_for_all() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
+    let note = dir.path().join("asked");
+    let refuses = format!("echo %f >> {}; false", note.display());
+    let waiting = server.waiting_for_archive().expect("read");
+    let handed = server.hand_to_archive(&refuses, waiting, MINUTE).await;
+    assert_eq!(handed.expect("offered").left, names);
+    assert_eq!(fs::read_to_string(note).expect("asked").lines().count(), 2);
+}
+
+#[tokio::test]
+async fn a_file_that_waits_no_more_needs_no_mark() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let name = segment(&server, 1);
+    assert_eq!(server.mark_archived("000000010000000000000007").await, Ok(()));
+    fs::create_dir(server.status_dir().join(format!("{name}.done"))).expect("mkdir");
+    let refused = server.mark_archived(&name).await.expect_err("a directory is in the way");
+    assert!(refused.says("could not rename"), "{refused}");
+}
+
+/// Only an archive that refuses one file after the other is away. The first reason counts.
+#[tokio::test]
+async fn single_refusals_do_not_end_the_work() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
+    let command = "case %f in *[135]) echo no %f >&2; false;; esac";
+    let handed = server.hand_to_archive(command, names.clone(), MINUTE).await.expect("handed");
+    assert_eq!(handed.archived, [names[1].clone(), names[3].clone()]);
+    assert_eq!(handed.left, [names[0].clone(), names[2].clone(), names[4].clone()]);
+    assert!(handed.problem.contains(&names[0]), "{}", handed.problem);
+}

@@ -1,0 +1,7 @@
+//! Reads, archives and removes the WAL files in pg_wal.
+pub mod archive_pending;
+pub(crate) mod archive_status;
+pub(crate) mod archiver;
+pub(crate) mod end_of_wal;
+pub mod prune;
+pub(crate) mod timeline_fork;

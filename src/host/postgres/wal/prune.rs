@@ -1,0 +1,184 @@
+//! Room on the disk of pg_wal for a node that rejoins.
+//!
+//! A primary whose disk was full has filled it with WAL as a rule: for a slot without a client, or an archive that was
+//! away. WAL must not be removed by hand, so the node would stay out. But most of it is not read again: crash recovery
+//! begins at the last checkpoint, and so does pg_rewind where the leader has that checkpoint, too. pg_rewind removes
+//! such files itself, after it has fetched the leader's.
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::statvfs;
+
+use crate::postgres::client::session::Session;
+use crate::postgres::{Connection, Server};
+use surus_pure::postgres::control::Control;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal;
+use surus_pure::problem::Problem;
+
+/// Size of a segment unless initdb was told another one.
+const SEGMENT_BYTES: u64 = 16 << 20;
+const SIZE: &str = "SELECT sum(size)::text FROM pg_catalog.pg_ls_waldir()";
+
+/// Bytes of WAL that a server keeps; 0 where it does not say.
+pub async fn wal_of(to: &Connection) -> u64 {
+    let ask = async {
+        let session = Session::open(to, "Surus size").await?;
+        session.value(SIZE).await
+    };
+    match ask.await {
+        Ok(size) => size.and_then(|size| size.parse().ok()).unwrap_or(0),
+        Err(problem) => {
+            tracing::info!(%problem, "the source does not say how much WAL it keeps");
+            0
+        }
+    }
+}
+
+impl Server {
+    /// Makes room on the disk of pg_wal. Where `wanted` bytes do not fit, WAL from before the last checkpoint goes,
+    /// unless it waits for the archive, as `waiting` does without a note. `parted`: position at which our WAL parts
+    /// from the leader's; all of it stays where the last checkpoint lies behind that. Precondition: PostgreSQL is
+    /// stopped.
+    ///
+    /// # Errors
+    /// A repair does not fit all the same.
+    pub async fn make_room_for_wal(
+        &self,
+        wanted: u64,
+        parted: Lsn,
+        waiting: Vec<String>,
+    ) -> Result<(), Problem> {
+        let (server, control) = (self.clone(), self.control().await?);
+        let make = move || {
+            let dir = server.data_dir.join("pg_wal");
+            if server.has_room_beside(&dir, wanted, true).is_ok() {
+                return Ok(());
+            }
+            if control.checkpoint < parted {
+                server.remove_old_wal(&dir, &control, waiting)?;
+            }
+            server.has_room_beside(&dir, 0, true)
+        };
+        self.held.changing(make).await?
+    }
+
+    /// False where no further segment of WAL fits on the disk: a promotion begins one, and PostgreSQL would end in it.
+    /// True where the disk does not say. Blocks.
+    pub fn fits_a_segment(&self) -> bool {
+        let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
+        let Ok(room) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
+        let all = files.entries(&dir).unwrap_or_default();
+        let segment = all.iter().find(|path| is_segment(name_of(path)));
+        let seen = segment.and_then(|path| files.at(path, || fs::metadata(path)).ok());
+        let bytes = seen.map_or(SEGMENT_BYTES, |meta| meta.len());
+        room.f_blocks == 0 || room.f_bavail.saturating_mul(room.f_frsize) >= bytes
+    }
+
+    fn remove_old_wal(
+        &self,
+        dir: &Path,
+        control: &Control,
+        mut waiting: Vec<String>,
+    ) -> Result<(), Problem> {
+        self.refuse_inhabited()?;
+        let first = wal::file_name(0, control.redo, control.wal_segment_bytes);
+        waiting.extend(self.waiting_for_archive()?);
+        let is_old = |path: &&PathBuf| {
+            let name = name_of(path);
+            // Behind the timeline stands the number of the segment.
+            let is_before = is_segment(name) && name.get(8..) < first.get(8..);
+            is_before && !waiting.iter().any(|file| file == name)
+        };
+        let all = self.files().entries(dir)?;
+        let old: Vec<_> = all.iter().filter(is_old).collect();
+        if !old.is_empty() {
+            tracing::warn!(
+                files = old.len(),
+                "the disk of pg_wal is short of room: WAL goes that neither recovery nor pg_rewind reads"
+            );
+        }
+        old.into_iter().try_for_each(|path| self.files().remove(path))
+    }
+}
+
+fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// True for a whole segment's name: no other has 24 characters.
+fn is_segment(name: &str) -> bool {
+    name.len() == 24 && wal::is_file_name(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::{Process, control_data, with_programs};
+
+    /// The last checkpoint of these data is at 0/3000060, and recovery from it begins in the third segment.
+    #[tokio::test]
+    async fn wal_that_is_not_read_goes_where_the_disk_is_short() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("in production");
+        let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
+        let (wal, segment) = (server.data_dir.join("pg_wal"), "00000001000000000000000");
+        let names = ["1", "2", "3"].map(|number| format!("{segment}{number}"));
+        fs::create_dir_all(wal.join("archive_status")).expect("mkdir");
+        let ready = format!("archive_status/{}.ready", names[1]);
+        for name in names.iter().map(String::as_str).chain(["00000002.history", ready.as_str()]) {
+            fs::write(wal.join(name), "").expect("written");
+        }
+        let stays = async |wanted: u64, parted: u64, waiting: &[String]| {
+            let made = server.make_room_for_wal(wanted, Lsn(parted), waiting.to_vec()).await;
+            made.expect("this disk has room");
+            names.each_ref().map(|name| wal.join(name).exists())
+        };
+        let all = [true; 3];
+        assert_eq!(stays(0, 0x400_0000, &[]).await, all);
+        assert_eq!(stays(u64::MAX, 0x300_0060, &[]).await, all, "pg_rewind begins earlier");
+        assert_eq!(stays(u64::MAX, 0x300_0061, &names[..1]).await, all, "neither is archived");
+        assert_eq!(stays(u64::MAX, 0x300_0061, &[]).await, [false, true, true], "one is not");
+        assert!(wal.join("00000002.history").exists());
+    }
+
+    /// Without it a crashed primary could not be recovered, nor rewound. Promise P4.
+    #[tokio::test]
+    async fn wal_that_recovery_begins_with_stays() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut control = control_data("in production");
+        // Segments of 64 MB, and a checkpoint that ended in the one behind that in which it began.
+        for (usual, here) in
+            [("16777216", "67108864"), ("0/3000028", "0/5000028"), ("0/3000060", "0/8000060")]
+        {
+            control = control.replace(usual, here);
+        }
+        let server = with_programs(dir.path(), &[("pg_controldata", control.as_str())]);
+        let wal = server.data_dir.join("pg_wal");
+        let segments = [0, 1, 2].map(|number| wal.join(format!("0000000100000000{number:08X}")));
+        segments.iter().for_each(|path| fs::write(path, "").expect("written"));
+        let left = || segments.each_ref().map(|path| path.exists());
+        let make_room = async || {
+            let behind = Lsn(0x800_0061);
+            server.make_room_for_wal(u64::MAX, behind, Vec::new()).await
+        };
+
+        let running = Process::start(&server, "postgres", "");
+        make_room().await.expect_err("a server reads it");
+        assert_eq!(left(), [true; 3]);
+        drop(running);
+        make_room().await.expect("this disk has room");
+        assert_eq!(left(), [false, true, true]);
+    }
+
+    #[test]
+    fn a_segment_fits_where_there_is_room_for_its_size() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        assert!(server.fits_a_segment(), "none is there to go by");
+        let path = server.data_dir.join("pg_wal/000000010000000000000001");
+        let made = fs::File::create(path).and_then(|file| file.set_len(4 << 40));
+        made.expect("a file with a hole");
+        assert!(!server.fits_a_segment());
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds a timeline switch in pg_wal, and creates the first segment of the new timeline.
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use surus_pure::node::torn_record::Fork;
+use surus_pure::postgres::history;
+use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
+const DRAFT: &str = "xlogtemp.surus";
+
+impl Server {
+    /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch there,
+    /// and a record of the old timeline begins at that position.
+    pub(crate) async fn fork_at(&self, replayed: Lsn) -> Result<Option<Fork>, Problem> {
+        let server = self.clone();
+        let Some(fork) = blocking(move || server.switch_at(replayed)).await?? else {
+            return Ok(None);
+        };
+        let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
+        let has_record = blocking(move || server.has_record_at(fork, segment_bytes)).await??;
+        Ok(has_record.then_some(fork))
+    }
+
+    /// Creates the first segment of the fork's new timeline, unless it exists. Like `XLogFileCopy`
+    /// in PostgreSQL, this copies the old timeline's segment up to the switch point and fills the
+    /// rest with zeros. No existing file is changed, so PostgreSQL may be running.
+    pub(crate) async fn begin_timeline(&self, fork: Fork) -> Result<(), Problem> {
+        let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
+        self.held.changing(move || server.copy_to_switch(fork, segment_bytes)).await?
+    }
+
+    fn switch_at(&self, position: Lsn) -> Result<Option<Fork>, Problem> {
+        let files = self.files().entries(&self.data_dir.join("pg_wal"))?;
+        for path in files.iter().rev() {
+            let name = path.file_name().and_then(|name| name.to_str());
+            let Some(timeline) = name.and_then(history::file_number) else { continue };
+            let switches = history::parse(&self.files().read(path)?.unwrap_or_default())?;
+            // The history of a skipped timeline is empty.
+            if !switches.is_empty() {
+                return Ok(Fork::at(position, timeline, &switches));
+            }
+        }
+        Ok(None)
+    }
+
+    fn segment_path(&self, timeline: u32, position: Lsn, segment_bytes: u64) -> PathBuf {
+        self.data_dir.join("pg_wal").join(wal::file_name(timeline, position, segment_bytes))
+    }
+
+    fn has_record_at(&self, fork: Fork, segment_bytes: u64) -> Result<bool, Problem> {
+        let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
+        // A record begins with its length (`xl_tot_len`).
+        let (mut length, offset) = ([0; 4], wal::record_offset(fork.switch.at, segment_bytes));
+        match self.files().at(&path, || open(&path)?.read_exact_at(&mut length, offset)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            read => read
+                .map(|()| length != [0; 4])
+                .context(format_args!("could not read {}", path.display())),
+        }
+    }
+
+    fn copy_to_switch(&self, fork: Fork, segment_bytes: u64) -> Result<(), Problem> {
+        let [old, new] = [fork.switch.timeline, fork.next]
+            .map(|timeline| self.segment_path(timeline, fork.switch.at, segment_bytes));
+        if self.files().is_there(&new)? {
+            return Ok(());
+        }
+        let (dir, shared_bytes) = (self.data_dir.join("pg_wal"), fork.switch.at.0 % segment_bytes);
+        let draft = dir.join(DRAFT);
+        self.files().remove(&draft)?;
+        let created = self.files().below(&dir, || {
+            write_prefix(&old, &draft, shared_bytes, segment_bytes)?;
+            // Unlike a rename, a link never replaces a segment that the WAL receiver has just made.
+            match fs::hard_link(&draft, &new) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+                linked => linked,
+            }
+        });
+        let removed = self.files().remove_for_good(&draft);
+        created.context(format_args!("could not create {}", new.display())).and(removed)
+    }
+}
+
+/// Opens a file for reading. Without `O_NONBLOCK`, a FIFO in its place would block forever.
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)
+}
+
+/// Writes the first `shared_bytes` of `from` to the new file `to`, padded to `total_bytes`.
+fn write_prefix(from: &Path, to: &Path, shared_bytes: u64, total_bytes: u64) -> io::Result<()> {
+    let source = open(from)?;
+    let mut target = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to)?;
+    target.set_permissions(source.metadata()?.permissions())?;
+    if io::copy(&mut source.take(shared_bytes), &mut target)? != shared_bytes {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    io::copy(&mut io::repeat(0).take(total_bytes - shared_bytes), &mut target)?;
+    target.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SEGMENT_BYTES: u64 = 1 << 20;
+
+    #[test]
+    fn first_segment_holds_old_wal_up_to_switch_and_replaces_nothing() {
+        for offset in [0, 8192, 9000] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let server = Server::example(dir.path());
+            let file = |name: &str| server.data_dir.join("pg_wal").join(name);
+            let (old, new) = (file("000000010000000000000003"), file("000000030000000000000003"));
+            let at = Lsn(3 * SEGMENT_BYTES + offset as u64);
+            fs::write(file("00000003.history"), format!("1\t{at}\tpromoted\n")).expect("written");
+            fs::write(file("00000004.history"), history::NO_WAY).expect("written");
+            assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
+            let fork = server.switch_at(at).expect("it is readable").expect("a switch");
+            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "no segment");
+
+            let mut content = vec![7; offset];
+            content.resize(SEGMENT_BYTES as usize, 0);
+            fs::write(&old, &content).expect("written");
+            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "the WAL ends");
+            fs::write(&old, vec![7; content.len()]).expect("written");
+            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(true));
+
+            assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert!(fs::read(&new).expect("it was created") == content && !file(DRAFT).exists());
+            fs::write(&new, "streamed").expect("written");
+            assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert_eq!(fs::read(&new).expect("it exists"), b"streamed");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Every change that an operator asks for leaves who, from where, what, and what came of it (SEC-36): in the log
+//! of the cluster, or in a file of this node where it was refused. The answer names the record.
+use actix_web::http::header::{HeaderName, HeaderValue};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, rt, web};
+use serde_json::{Map, Value};
+use tokio::sync::oneshot;
+
+use super::access;
+use super::audit_file::Refused;
+use crate::daemon::panics::contain;
+use crate::os::clock;
+use crate::os::rng::random_id;
+use crate::rest::handle::{Handle, Request};
+use crate::rest::reply::Reply;
+use crate::rest::{changed, segment, snapshot};
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::events::{Event, Operator};
+use surus_pure::patroni::events;
+
+/// The part of a request's body that changes something, as its handler read it.
+pub struct Asked(pub Map<String, Value>);
+
+/// The header with the id of a request for a change.
+const HEADER: &str = "x-surus-request";
+
+/// Names a change in the log line of a panic. Changes run in tasks of their own, outside the
+/// connection's.
+const SUBJECT: &str = "a REST request";
+
+/// The id of a request for a change: in its answer, the log and its record.
+struct Id(String);
+
+/// Adds the id to the answer, if the request has one.
+pub fn name(request: &HttpRequest, mut response: HttpResponse) -> HttpResponse {
+    let extensions = request.extensions();
+    let id = extensions.get::<Id>().and_then(|Id(id)| HeaderValue::from_str(id).ok());
+    if let Some(id) = id {
+        response.headers_mut().insert(HeaderName::from_static(HEADER), id);
+    }
+    response
+}
+
+/// Carries a change out for whom it may be done. It goes on, and is recorded, when its client is gone.
+pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {
+    let at = clock::wall();
+    request.extensions_mut().insert(Id(format!("{:016x}", random_id())));
+    let asker = match access::check(request, handle).await {
+        Ok(asker) => asker,
+        Err(refusal) => {
+            refused(request, &event(request, handle, at, "", &refusal));
+            return refusal;
+        }
+    };
+    let (request, handle) = (request.clone(), handle.clone());
+    let done = rt::spawn(contain(SUBJECT, async move {
+        // Contained separately, so that a change that panics is still recorded.
+        let reply = contain(SUBJECT, changed(&request, payload, &handle, asker.role)).await;
+        let reply = reply.unwrap_or_else(internal_error);
+        // A leader asks for promises with each renewal, and no operator does.
+        // A check on behalf of a witness changes nothing, and the witness records the request.
+        if !matches!(segment(request.path()), "failsafe" | "check-config") {
+            record(&request, &handle, event(&request, &handle, at, &asker.name, &reply));
+        }
+        reply
+    }));
+    match done.await {
+        Ok(reply) => reply.unwrap_or_else(internal_error),
+        Err(_) => Reply::error(503, "the daemon is stopping"),
+    }
+}
+
+fn internal_error() -> Reply {
+    Reply::error(500, "internal error: the change may have taken effect; see this node's log")
+}
+
+fn event(request: &HttpRequest, handle: &Handle, at: String, by: &str, reply: &Reply) -> Event {
+    let extensions = request.extensions();
+    let body = extensions.get::<Asked>().map(|asked| &asked.0);
+    let path = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let operator = Operator {
+        by: events::line(by),
+        from: access::client(request),
+        member: snapshot(handle, |snapshot| snapshot.view.own_name.clone()),
+        code: reply.code,
+        answer: events::line(reply.sentence()),
+        request: extensions.get::<Id>().map(|Id(id)| id.clone()).unwrap_or_default(),
+    };
+    let what = events::request(request.method().as_str(), path, body);
+    Event { at, what, operator: Some(operator) }
+}
+
+fn refused(request: &HttpRequest, event: &Event) {
+    if let Some(refused) = request.app_data::<web::Data<Refused>>() {
+        refused.note(event);
+    }
+}
+
+/// Puts the event into the log, for which no client waits.
+fn record(request: &HttpRequest, handle: &Handle, event: Event) {
+    if let Some(Operator { by, from, code, request: id, .. }) = &event.operator {
+        tracing::info!("{} by {by} from {from}: {code} (request {id})", event.what);
+        if is_refusal(*code) {
+            return refused(request, &event);
+        }
+    }
+    let (reply, outcome) = oneshot::channel();
+    let command = Command::NoteEvent { event: event.clone() };
+    // The node proposes it even if this interface is about to move to another address.
+    let sent = handle.requests.try_send(Request::Propose { command, reply });
+    let request = request.clone();
+    rt::spawn(contain(SUBJECT, async move {
+        if sent.is_err() || !matches!(outcome.await, Ok(Ok(Outcome::Done))) {
+            refused(&request, &event);
+        }
+    }));
+}
+
+/// The request was not let in, or asked for what cannot be. A conflict is none: without a majority the change may
+/// still happen.
+fn is_refusal(code: u16) -> bool {
+    (400..500).contains(&code) && code != 409
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The log of the cluster has to know of a change that may still happen.
+    #[test]
+    fn a_conflict_is_no_refusal() {
+        let codes = [200, 202, 400, 401, 403, 409, 412, 429, 500, 503];
+        let refusals: Vec<u16> = codes.into_iter().filter(|code| is_refusal(*code)).collect();
+        assert_eq!(refusals, [400, 401, 403, 412, 429]);
+    }
+}

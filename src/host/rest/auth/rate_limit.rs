@@ -1,0 +1,142 @@
+//! The requests of one address in a second (SEC-41).
+//!
+//! What is too many is refused, but for health checks, which are answered late: behind one address there may be the load
+//! balancers of a whole site, and they would take the primary for down. They are counted apart: an order from
+//! there is not refused for them.
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use actix_web::http::Method;
+use actix_web::{HttpRequest, web};
+
+use super::access;
+use crate::rest::handle::Handle;
+use crate::rest::reply::Reply;
+use crate::rest::segment;
+use crate::rest::server::connection_limit::network_of;
+use surus_pure::patroni::rights::depends_on_login;
+
+/// Limit for one address, or for one network of IPv6: of health checks, and of all else.
+const MAX: u32 = 100;
+const SECOND: Duration = Duration::from_secs(1);
+/// Delay of an answer beyond the limit: a health check is still answered within 50 ms (SEC-43).
+const DELAY: Duration = Duration::from_millis(40);
+const REFUSED: &str =
+    "more than 100 requests came from this address within a second: wait for one, then ask again";
+
+/// The first segments of what is read by people and monitoring, and by no load balancer, beside the reads that depend on
+/// a login.
+const DATA: [&str; 7] =
+    ["cluster", "history", "leader-changes", "members", "metrics", "replica-build", "tokens"];
+
+#[derive(Default)]
+struct Counted {
+    /// Begin of the second; `None`: nothing was asked yet.
+    since: Option<Instant>,
+    /// The health checks (`true`) of an address, and its other requests.
+    by_address: BTreeMap<(IpAddr, bool), u32>,
+}
+
+/// Counts requests by address.
+#[derive(Default)]
+pub struct Rates(Mutex<Counted>);
+
+impl Rates {
+    /// Counts a request; true where its address has made too many of the kind in this second.
+    fn is_too_fast(&self, address: IpAddr, may_be_check: bool, now: Instant) -> bool {
+        let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if counted.since.is_none_or(|since| now >= since + SECOND) {
+            *counted = Counted { since: Some(now), by_address: BTreeMap::new() };
+        }
+        let from = network_of(address).unwrap_or(address);
+        let count = counted.by_address.entry((from, may_be_check)).or_default();
+        *count += 1;
+        *count > MAX
+    }
+}
+
+/// Holds up a client that asks too fast, and refuses it all but health checks. This host, the members and those that the
+/// allowlist names may ask as they like.
+///
+/// # Errors
+/// The refusal.
+pub async fn pace(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
+    let Some(rates) = request.app_data::<web::Data<Rates>>() else { return Ok(()) };
+    let Some(client) = request.peer_addr().map(|at| at.ip().to_canonical()) else { return Ok(()) };
+    let segment = segment(request.path());
+    let may_be_check = match *request.method() {
+        Method::GET => !DATA.contains(&segment) && !depends_on_login("GET", segment),
+        Method::HEAD | Method::OPTIONS => true,
+        _ => false,
+    };
+    let is_too_fast = rates.is_too_fast(client, may_be_check, Instant::now());
+    if !is_too_fast || access::is_favoured(client, handle) {
+        return Ok(());
+    }
+    // A refusal that costs nothing to get would be asked for all the faster.
+    tokio::time::sleep(DELAY).await;
+    if may_be_check { Ok(()) } else { Err(Reply::text(429, REFUSED)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use actix_web::test::TestRequest;
+
+    use super::*;
+
+    /// Spec: SEC-41.
+    #[test]
+    fn an_address_has_a_hundred_requests_a_second() {
+        let (rates, begin) = (Rates::default(), Instant::now());
+        let late = |client: &str, ms: u64| {
+            let client = client.parse().expect("an address");
+            let at = begin + Duration::from_millis(ms);
+            (0..150).filter(|_| rates.is_too_fast(client, false, at)).count()
+        };
+        assert_eq!([late("10.0.0.1", 0), late("10.0.0.2", 999)], [50, 50]);
+        assert_eq!([late("10.0.0.1", 999), late("10.0.0.1", 1000)], [150, 50]);
+        assert_eq!([late("fd00::1", 1000), late("fd00::2", 1000)], [50, 150], "one host has both");
+    }
+
+    /// The code of the refusal of a request whose address has made so many health checks, and others, within a second
+    /// that lasts for longer than the test.
+    async fn refused((method, path): (Method, &str), [checks, others]: [u32; 2]) -> Option<u16> {
+        let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
+                    restapi: {listen: 127.0.0.1}\n";
+        let (handle, rates) = (Handle::made_up(file), web::Data::new(Rates::default()));
+        let from = SocketAddr::from(([10, 0, 0, 1], 5));
+        let later = Instant::now() + 3600 * SECOND;
+        for (count, are_checks) in [(checks, true), (others, false)] {
+            let late = (0..count).filter(|_| rates.is_too_fast(from.ip(), are_checks, later));
+            assert_eq!(late.count() as u32, count.saturating_sub(MAX));
+        }
+        let request = TestRequest::with_uri(path).method(method).peer_addr(from);
+        let request = request.app_data(rates).to_http_request();
+        pace(&request, &handle).await.err().map(|reply| reply.code)
+    }
+
+    /// Spec: SEC-41.
+    #[tokio::test]
+    async fn a_flood_is_refused_and_no_health_check() {
+        for (method, path, code) in [
+            (Method::GET, "/primary", None),
+            (Method::OPTIONS, "/cluster", None),
+            (Method::GET, "/cluster?at=1", Some(429)),
+            (Method::GET, "/dump", Some(429)),
+            (Method::POST, "/switchover", Some(429)),
+        ] {
+            assert_eq!(refused((method, path), [MAX, MAX]).await, code, "{path}");
+        }
+    }
+
+    /// The balancers of a site may ask from one address, and so may its operators.
+    /// Spec: SEC-41.
+    #[tokio::test]
+    async fn health_checks_take_no_order_its_turn() {
+        assert_eq!(refused((Method::POST, "/switchover"), [2 * MAX, 0]).await, None);
+    }
+}

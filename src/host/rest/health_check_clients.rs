@@ -1,0 +1,173 @@
+//! The clients that ask again and again whether this node leads, as load balancers do. `surus ctl doctor` compares what
+//! the members have seen: one that a balancer does not ask gets no clients when it leads.
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use actix_web::{HttpRequest, web};
+use serde_json::{Value, json};
+
+/// A balancer asks at least twice in this time.
+const WINDOW: Duration = Duration::from_secs(60);
+/// Limit of addresses that are remembered.
+const ADDRESSES_MAX: usize = 100;
+
+/// The last two requests of an address.
+struct Asked {
+    before: Option<Instant>,
+    last: Instant,
+}
+
+struct Seen {
+    /// The time since which requests are noted.
+    since: Instant,
+    by_address: BTreeMap<IpAddr, Asked>,
+}
+
+/// Remembers them by address.
+pub struct Balancers(Mutex<Seen>);
+
+impl Default for Balancers {
+    fn default() -> Balancers {
+        Balancers::since(Instant::now())
+    }
+}
+
+impl Balancers {
+    fn since(since: Instant) -> Balancers {
+        Balancers(Mutex::new(Seen { since, by_address: BTreeMap::new() }))
+    }
+
+    /// Of the interface that this request came to.
+    pub fn of(request: &HttpRequest) -> Option<&web::Data<Balancers>> {
+        request.app_data()
+    }
+
+    /// Notes a request; `segment` is the first one of its path.
+    pub fn note(&self, request: &HttpRequest, segment: &str) {
+        let client = request.peer_addr().map(|at| at.ip().to_canonical());
+        if let Some(client) = client.filter(|_| asks_who_leads(segment)) {
+            self.note_at(client, Instant::now());
+        }
+    }
+
+    fn note_at(&self, client: IpAddr, now: Instant) {
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.make_room(client);
+        let asked = seen.by_address.entry(client).or_insert(Asked { before: None, last: now });
+        if asked.last < now {
+            *asked = Asked { before: Some(asked.last), last: now };
+        }
+    }
+
+    /// The address of each, and the time between its last two requests. Null: this interface was not watched for long
+    /// enough.
+    pub fn shown(&self) -> Value {
+        self.shown_at(Instant::now())
+    }
+
+    fn shown_at(&self, now: Instant) -> Value {
+        let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if now < seen.since + WINDOW {
+            return Value::Null;
+        }
+        let balancers = seen.by_address.iter().filter_map(|(address, asked)| {
+            let every = asked.last - asked.before?;
+            let is_one = every <= WINDOW && now <= asked.last + WINDOW;
+            is_one.then(|| json!({"address": address, "every_ms": every.as_millis() as u64}))
+        });
+        balancers.collect()
+    }
+}
+
+impl Seen {
+    /// Forgets the address that was silent for the longest time where there is no room for this one.
+    fn make_room(&mut self, client: IpAddr) {
+        if self.by_address.len() < ADDRESSES_MAX || self.by_address.contains_key(&client) {
+            return;
+        }
+        let oldest = self.by_address.iter().min_by_key(|(_, asked)| asked.last).map(|(at, _)| *at);
+        if let Some(oldest) = oldest {
+            self.by_address.remove(&oldest);
+        }
+    }
+}
+
+/// True for the paths by which the server that takes writes is looked for.
+fn asks_who_leads(segment: &str) -> bool {
+    let has = |word: &&str| segment.contains(*word);
+    segment.is_empty()
+        || segment != "leader-changes"
+            && ["leader", "master", "primary", "read-write"].iter().any(has)
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::test::TestRequest;
+
+    use super::*;
+    use crate::rest::answer;
+    use crate::rest::handle::Handle;
+
+    fn shown(balancers: &Balancers, at: Instant) -> Option<Vec<String>> {
+        let rows = balancers.shown_at(at);
+        let address = |row: &Value| format!("{} {}", row["address"], row["every_ms"]);
+        rows.as_array().map(|rows| rows.iter().map(address).collect())
+    }
+
+    /// Spec: CON-18.
+    #[test]
+    fn who_asks_again_and_again_is_a_balancer() {
+        let begin = Instant::now();
+        let balancers = Balancers::since(begin);
+        let after = |s: u64| begin + Duration::from_secs(s);
+        let ask = |last: u8, s: u64| balancers.note_at([10, 0, 0, last].into(), after(s));
+        for s in [50, 52, 54] {
+            ask(9, s);
+        }
+        ask(8, 55);
+        assert_eq!(shown(&balancers, after(59)), None, "another may come yet");
+        assert_eq!(shown(&balancers, after(60)), Some(vec!["\"10.0.0.9\" 2000".into()]));
+        assert_eq!(shown(&balancers, after(115)), Some(vec![]), "it is gone");
+    }
+
+    /// It told nothing until its first request, and `doctor` left out the member that no balancer knows (CON-18).
+    #[test]
+    fn a_member_that_no_client_has_asked_tells_so() {
+        let begin = Instant::now();
+        assert_eq!(shown(&Balancers::since(begin), begin + WINDOW), Some(vec![]));
+    }
+
+    /// Spec: CON-18.
+    #[tokio::test]
+    async fn each_health_check_is_noted() {
+        let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\n\
+                    restapi: {listen: 'h:1'}\n";
+        let balancers = web::Data::new(Balancers::default());
+        let client = IpAddr::from([10, 0, 0, 9]);
+        let request = TestRequest::with_uri("/primary").peer_addr((client, 5).into());
+        let request = request.app_data(balancers.clone()).to_http_request();
+        answer(&request, &Handle::made_up(file), "primary").await;
+        let seen = balancers.get_ref().0.lock().expect("no thread panics");
+        assert!(seen.by_address.contains_key(&client));
+    }
+
+    #[test]
+    fn only_who_looks_for_the_leader_counts() {
+        let of = ["", "primary", "read-write", "replica", "leader-changes", "health"];
+        assert_eq!(of.map(asks_who_leads), [true, true, true, false, false, false]);
+    }
+
+    #[test]
+    fn of_many_addresses_those_that_are_gone_make_room() {
+        let (balancers, begin) = (Balancers::default(), Instant::now());
+        for n in 0..=ADDRESSES_MAX as u16 {
+            let client = IpAddr::from([0xfd00, 0, 0, n, 0, 0, 0, 1]);
+            balancers.note_at(client, begin + Duration::from_millis(n.into()));
+        }
+        let seen = balancers.0.lock().expect("no thread panics");
+        assert_eq!(seen.by_address.len(), ADDRESSES_MAX);
+        assert!(!seen.by_address.contains_key(&IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 1])));
+    }
+}

@@ -1,0 +1,309 @@
+//! Configuration, reload, restart and reinitialize.
+use std::time::Duration;
+
+use actix_web::HttpMessage;
+use serde_json::Value;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::check_config::delegate;
+use super::read::parameters;
+use crate::os::clock;
+use crate::rest::auth::audit::Asked;
+use crate::rest::body::Body;
+use crate::rest::handle::{Handle, Request, propose_wait_ms};
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::merge::difference;
+use surus_pure::config::RestRole;
+use surus_pure::config::redact::redacted;
+use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::{Answer, dynamic, logins, pause, reinit, restart, rights, standby};
+use surus_pure::problem::{Problem, problem};
+use surus_pure::view::View;
+
+/// Longest wait for this node's own view to follow a change.
+const SHOWN_MAX: Duration = Duration::from_millis(500);
+
+/// The answer once the daemon takes no requests any more.
+pub const STOPPING: &str = "the daemon is stopping and takes no requests";
+
+/// Sends a request and waits for its answer.
+///
+/// # Errors
+/// One sentence: the daemon is stopping, or its reason for a refusal.
+pub async fn ask<T>(
+    handle: &Handle,
+    make: impl FnOnce(oneshot::Sender<Result<T, Problem>>) -> Request,
+) -> Result<T, Problem> {
+    let (reply, answer) = oneshot::channel();
+    handle.requests.send(make(reply)).await.map_err(|_| STOPPING)?;
+    answer.await.map_err(|_| STOPPING)?
+}
+
+/// Puts a command into the log, and waits for a majority that confirms it.
+pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Problem> {
+    let wait_ms = propose_wait_ms(&handle.dynamic.borrow());
+    let asked = ask(handle, |reply| Request::Propose { command, reply });
+    match timeout(Duration::from_millis(wait_ms), asked).await {
+        Ok(answer) => answer,
+        Err(_) => Err(problem!(
+            "no quorum: no majority confirmed the change within {} s; it may still happen",
+            wait_ms / 1000
+        )),
+    }
+}
+
+async fn vet(handle: &Handle, change: &Value) -> Result<(), Reply> {
+    delegate(handle, change).await?;
+    let change = change.clone();
+    ask(handle, |reply| Request::Vet { change, reply }).await.map_err(|why| Reply::error(400, why))
+}
+
+/// Checks a patch with PostgreSQL on behalf of a witness, and stores nothing.
+pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
+    let checked = match body.required().await {
+        Ok(patch) => vet(handle, &Value::Object(patch)).await,
+        Err(reply) => return reply,
+    };
+    checked.err().unwrap_or_else(|| Reply::text(200, "PostgreSQL accepts the change"))
+}
+
+/// Each slot can be made, and no rules for pg_hba.conf shut Surus out. Where the change ends a pause: no second primary
+/// is demoted that no `?demote=` names.
+fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Result<(), Answer> {
+    let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
+    let demote: Vec<&str> = demote.collect();
+    snapshot(handle, |snapshot| {
+        dynamic::check_slots(snapshot.view.cluster.config.as_ref(), next)?;
+        logins::may_write(snapshot, next)?;
+        pause::may_resume(snapshot, next, &demote)
+    })
+}
+
+/// Warnings of settings without an effect, and of members that the rules for pg_hba.conf shut out.
+fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
+    let shut_out = snapshot(handle, |snapshot| logins::warnings(snapshot, before, after));
+    for warning in &shut_out {
+        tracing::warn!(warning, "configuration");
+    }
+    dynamic::warnings(before, after).into_iter().chain(shut_out).collect()
+}
+
+/// Merges the body into the dynamic configuration; replies with the result.
+pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Reply {
+    let demoted = parameters(body.request.query_string());
+    let patch = match body.required().await {
+        Ok(patch) => patch,
+        Err(reply) => return reply,
+    };
+    if let Err(answer) = rights::may_patch(role, &patch) {
+        return answer.into();
+    }
+    let Some(current) = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone()) else {
+        return Reply::error(503, "the cluster has no configuration yet");
+    };
+    if let Err(answer) = dynamic::check(&dynamic::different(Some(&current), &patch)) {
+        return answer.into();
+    }
+    let patch = dynamic::in_one_spelling(&current, Value::Object(patch));
+    let merged = dynamic::patched(&current, &patch);
+    if let Err(answer) = may_change(handle, &merged, &demoted) {
+        return answer.into();
+    }
+    if let Err(reply) = vet(handle, &patch).await {
+        return reply;
+    }
+    match propose(handle, Command::PatchConfig { patch }).await {
+        Ok(Outcome::Done) => {
+            // An operator may pause, and reads no secret.
+            let is_admin = role == RestRole::Admin;
+            let shown = if is_admin { merged.clone() } else { redacted(&merged) };
+            Reply::json(200, &shown).warned(warnings(handle, Some(&current), &merged))
+        }
+        Ok(Outcome::Refused(why)) | Err(why) => Reply::error(409, &why),
+    }
+}
+
+/// Replaces the dynamic configuration; with `If-Match`, only if it still has that version.
+pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
+    let expected = match body.if_match() {
+        Ok(expected) => expected,
+        Err(reply) => return reply,
+    };
+    let request = body.request;
+    let demoted = parameters(request.query_string());
+    let config = match body.required().await {
+        Ok(config) => config,
+        Err(reply) => return reply,
+    };
+    let current = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone());
+    if let Err(answer) = dynamic::check(&dynamic::different(current.as_ref(), &config)) {
+        return answer.into();
+    }
+    let value = Value::Object(config);
+    let change = difference(current.as_ref().unwrap_or(&Value::Null), &value);
+    if let Value::Object(asked) = &change {
+        request.extensions_mut().insert(Asked(asked.clone()));
+    }
+    if current.as_ref() == Some(&value) {
+        return Reply::json(200, &value);
+    }
+    if let Err(answer) = may_change(handle, &value, &demoted) {
+        return answer.into();
+    }
+    if let Err(reply) = vet(handle, &change).await {
+        return reply;
+    }
+    match propose(handle, Command::SetConfig { value: value.clone(), expected }).await {
+        Ok(Outcome::Done) => {
+            Reply::json(200, &value).warned(warnings(handle, current.as_ref(), &value))
+        }
+        Ok(Outcome::Refused(why)) if expected.is_some() => Reply::error(409, &why),
+        Ok(Outcome::Refused(why)) | Err(why) => Reply::error(502, &why),
+    }
+}
+
+/// The operator answers for it that the leader's PostgreSQL does not run: the end of the pause waits for it no longer.
+pub async fn leader_is_down(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.required().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let epoch = match snapshot(handle, |snapshot| pause::leader_that_is_down(snapshot, &body)) {
+        Ok(epoch) => epoch,
+        Err(answer) => return answer.into(),
+    };
+    match propose(handle, Command::LeaderIsDown { epoch }).await {
+        Ok(Outcome::Done) => Reply::text(200, "the cluster chooses a leader"),
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Orders the promotion of a standby cluster; the leader carries it out when its conditions are
+/// met.
+pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.optional().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let order = match snapshot(handle, |snapshot| standby::order(snapshot, &body)) {
+        Ok(order) => order,
+        Err(answer) => return answer.into(),
+    };
+    match propose(handle, Command::PromoteCluster { order }).await {
+        Ok(Outcome::Done) => Reply::text(202, "promotion of the cluster ordered"),
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Reads the configuration file again. The reply lists the faults of the file or, below Patroni's
+/// text, changes that need a restart, a line each.
+pub async fn reload(handle: &Handle) -> Reply {
+    match ask(handle, |reply| Request::Reload { reply }).await {
+        Ok(pending) => {
+            let lines = std::iter::once(String::from("reload scheduled")).chain(pending);
+            Reply::text(202, lines.collect::<Vec<_>>().join("\n"))
+        }
+        Err(why) => Reply::text(500, why),
+    }
+}
+
+/// Restarts PostgreSQL now, or schedules a restart.
+pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.optional().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let is_for_later = body.contains_key("schedule");
+    if is_for_later && snapshot(handle, |snapshot| snapshot.view.cluster.is_paused()) {
+        return Reply::text(500, "Can't schedule restart in the paused state");
+    }
+    let wanted = match restart::parse(&body, clock::epoch_s()) {
+        Ok(wanted) => wanted,
+        Err(answer) => return answer.into(),
+    };
+    if let Some(schedule) = restart::scheduled(&wanted) {
+        return match schedule_restart(handle, Some(schedule)).await {
+            Ok(true) => Reply::text(202, "Restart scheduled"),
+            Ok(false) => Reply::text(409, "Another restart is already scheduled"),
+            Err(why) => Reply::text(503, why),
+        };
+    }
+    if !snapshot(handle, |snapshot| restart::applies(&wanted, snapshot)) {
+        return Reply::text(503, "restart conditions are not satisfied");
+    }
+    let timeout_ms = wanted.timeout_ms;
+    match ask(handle, |reply| Request::Restart { timeout_ms, reply }).await {
+        Ok(()) => Reply::text(200, "restarted successfully"),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Stores or removes the schedule, and waits until this node's view shows that: a client may read it at once.
+async fn schedule_restart(handle: &Handle, schedule: Option<Value>) -> Result<bool, Problem> {
+    let wanted = schedule.is_some();
+    let changed = ask(handle, |reply| Request::ScheduleRestart { schedule, reply }).await?;
+    if changed {
+        let mut views = handle.view.clone();
+        let shown = views.wait_for(|view| has_schedule(view) == wanted);
+        timeout(SHOWN_MAX, shown).await.ok();
+    }
+    Ok(changed)
+}
+
+fn has_schedule(view: &View) -> bool {
+    let own = view.facts.get(&view.own_id);
+    own.is_some_and(|own| own.facts.scheduled_restart.is_some())
+}
+
+pub async fn delete_restart(handle: &Handle) -> Reply {
+    match schedule_restart(handle, None).await {
+        Ok(true) => Reply::text(200, "scheduled restart deleted"),
+        Ok(false) => Reply::text(404, "no restarts are scheduled"),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Rebuilds this replica. A body that cannot be read changes nothing.
+pub async fn reinitialize(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.optional().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let wanted = match snapshot(handle, |snapshot| reinit::check(snapshot, &body)) {
+        Ok(wanted) => wanted,
+        Err(answer) => return answer.into(),
+    };
+    let reinit::Reinit { force, from_leader, method, source, keep_data } = wanted;
+    let reinit = ReinitOptions { from_leader, method, source, keep_data };
+    match ask(handle, |reply| Request::Reinitialize { force, reinit, reply }).await {
+        Ok(()) => Reply::text(200, "reinitialize started"),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Cancels a reinitialize.
+pub async fn delete_reinitialize(handle: &Handle) -> Reply {
+    match ask(handle, |reply| Request::CancelReinitialize { reply }).await {
+        Ok(true) => Reply::text(200, "reinitialize cancelled"),
+        Ok(false) => Reply::text(404, "no reinitialize is in progress"),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use surus_pure::config::Dynamic;
+
+    /// Spec: PR-10.
+    #[test]
+    fn a_change_is_waited_for_as_long_as_retry_timeout_says() {
+        let of = |retry_timeout_ms| Dynamic { retry_timeout_ms, ..Dynamic::default() };
+        assert_eq!([2_000, 30_000].map(|ms| propose_wait_ms(&of(ms))), [10_000, 30_000]);
+    }
+}

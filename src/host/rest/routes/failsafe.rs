@@ -1,0 +1,25 @@
+//! `POST /failsafe`: a promise to a leader that does not reach this node by the Raft port (FS-27).
+use super::admin::ask;
+use crate::rest::body::Body;
+use crate::rest::handle::{Handle, Request};
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::patroni::failsafe;
+
+/// Promises to lead nowhere while the leader that asks goes on, or gives the reason for a refusal.
+pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.required().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let request = match snapshot(handle, |snapshot| failsafe::check(snapshot, &body)) {
+        Ok(request) => request,
+        Err(answer) => return answer.into(),
+    };
+    match ask(handle, |reply| Request::Promise { request, reply }).await {
+        Ok(ttl_ms) => {
+            snapshot(handle, |snapshot| Reply::json(200, &failsafe::promise(snapshot, ttl_ms)))
+        }
+        Err(why) => Reply::text(409, why),
+    }
+}

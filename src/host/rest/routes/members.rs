@@ -1,0 +1,196 @@
+//! `DELETE /members/NAME`: removes a member that is lost for good, or gives the reason for a
+//! refusal. `PATCH /members/NAME`: with or without a vote, or at another address. `POST /rekey`: another
+//! key for this node. `POST /arbiter`: another arbiter. `POST /upgrade`: the end of an upgrade.
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use super::admin::{STOPPING, ask, propose};
+use crate::rest::body::Body;
+use crate::rest::handle::{Handle, Request};
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::patroni::members::{self, Removal};
+use surus_pure::patroni::{arbiter, upgrade};
+use surus_pure::view::View;
+
+/// Limit for the arbiter to carry out an order: it checks every few hundred milliseconds, and
+/// another change may be under way.
+const CARRIED_OUT_MAX: Duration = Duration::from_secs(10);
+
+/// Removes the member, with `?even_if_alive` also one that answers; with `?dry_run` the reply only says whether it may
+/// be removed.
+pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
+    let name = named(path);
+    if name.is_empty() {
+        return Reply::text(400, "whom to remove is missing: DELETE /members/NAME");
+    }
+    let Removal { even_if_alive, dry_run } = match Removal::asked(query) {
+        Ok(removal) => removal,
+        Err(answer) => return answer.into(),
+    };
+    let since = snapshot(handle, |snapshot| snapshot.view.cluster.applied);
+    let judged =
+        snapshot(handle, |snapshot| members::may_be_removed(snapshot, &name, even_if_alive));
+    let id = match judged {
+        Ok(id) => id,
+        Err(answer) => return answer.into(),
+    };
+    if dry_run {
+        return Reply::text(200, format!("{name} may be removed"));
+    }
+    match propose(handle, Command::RemoveMember { id, even_if_alive }).await {
+        Ok(Outcome::Done) => carried_out(handle, id, &name, since).await,
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// The member that the path names.
+fn named(path: &str) -> String {
+    let name = path.trim_start_matches('/').strip_prefix("members").unwrap_or_default();
+    percent_decode_str(name.trim_matches('/')).decode_utf8_lossy().into_owned()
+}
+
+/// Changes the member that the path names: its vote, or the address at which this node dials it.
+pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
+    let (name, body) = match body.required().await {
+        Ok(body) => (named(path), body),
+        Err(reply) => return reply,
+    };
+    match (body.get("vote"), body.get("address")) {
+        (Some(Value::Bool(vote)), None) => set_vote(handle, name, *vote).await,
+        (None, Some(Value::String(address))) => move_member(handle, name, address).await,
+        _ => Reply::text(
+            400,
+            "say whether it is to vote: {\"vote\": true} or {\"vote\": false}; or where it is: \
+             {\"address\": \"HOST:PORT\"}",
+        ),
+    }
+}
+
+/// Dials a member at another address. The cluster learns that from the member, which has it in its own file.
+async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
+    let judged = snapshot(handle, |snapshot| members::to_dial(snapshot, &name, address));
+    let (id, addr) = match judged {
+        Ok((id, addr)) => (id, addr.to_string()),
+        Err(answer) => return answer.into(),
+    };
+    let request = Request::MoveMember { id, addr: addr.clone() };
+    if handle.requests.send(request).await.is_err() {
+        return Reply::text(503, STOPPING);
+    }
+    let done = |view: &View| {
+        let is_there = view.raft.peers.iter().any(|peer| peer.id == id && peer.connected);
+        is_there.then(|| Reply::text(200, format!("{name} answers at {addr}")))
+    };
+    let late =
+        format!("{name} does not answer at {addr} yet: it is dialled there until this daemon ends");
+    awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, late))
+}
+
+/// Gives a member a vote, or takes it.
+async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
+    let id = match snapshot(handle, |snapshot| members::to_vote(snapshot, &name, vote)) {
+        Ok(id) => id,
+        Err(answer) => return answer.into(),
+    };
+    match propose(handle, Command::SetVote { id, vote }).await {
+        Ok(Outcome::Done) => {}
+        Ok(Outcome::Refused(why)) => return Reply::text(409, why),
+        Err(why) => return Reply::text(503, why),
+    }
+    let done = |view: &View| {
+        let text = if vote { "votes" } else { "has no vote" };
+        (view.raft.voters.contains(&id) == vote).then(|| Reply::text(200, format!("{name} {text}")))
+    };
+    let late = match vote {
+        true => {
+            "it gets a vote when it has caught up, and there are fewer voters than raft.voters_max"
+        }
+        false => "it loses its vote when the others that answer are a majority without it",
+    };
+    awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, format!("{name}: {late}")))
+}
+
+/// Hands the arbiter's part over to the voter that the body names; only the arbiter itself can.
+pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.required().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let Some(name) = body.get("member").and_then(Value::as_str) else {
+        return Reply::text(400, "name the next arbiter: {\"member\": \"NAME\"}");
+    };
+    let to = match snapshot(handle, |snapshot| arbiter::successor(snapshot, name)) {
+        Ok(to) => to,
+        Err(answer) => return answer.into(),
+    };
+    if handle.requests.send(Request::MoveArbiter { to }).await.is_err() {
+        return Reply::text(503, STOPPING);
+    }
+    let done = |view: &View| {
+        (view.raft.leader == to).then(|| Reply::text(200, format!("{name} is the arbiter")))
+    };
+    let late = || {
+        let text = "this node goes on, or another voter (`surus ctl members` shows it)";
+        Reply::text(409, format!("{name} did not take over: {text}"))
+    };
+    awaited(handle, done).await.unwrap_or_else(late)
+}
+
+/// Draws another key for this node, and waits until the log names it.
+pub async fn rekey(handle: &Handle) -> Reply {
+    let key = match ask(handle, |reply| Request::Rekey { reply }).await {
+        Ok(key) => key,
+        Err(why) => return Reply::text(409, why),
+    };
+    let own = |view: &View| view.cluster.members.get(&view.own_id).cloned().unwrap_or_default();
+    let is_named = |view: &View| {
+        let member = own(view);
+        let text = || Reply::text(200, format!("{} has the key {key}", member.name));
+        (member.key == Some(key)).then(text)
+    };
+    let late = "the node has another key; the log names it once a majority answers";
+    awaited(handle, is_named).await.unwrap_or_else(|| Reply::text(202, late))
+}
+
+/// Makes an upgrade final, and waits until the log says so.
+pub async fn end_upgrade(handle: &Handle) -> Reply {
+    if let Err(answer) = snapshot(handle, upgrade::may_end) {
+        return answer.into();
+    }
+    if handle.requests.send(Request::EndUpgrade).await.is_err() {
+        return Reply::text(503, STOPPING);
+    }
+    let is_final = |view: &View| view.cluster.has_keys().then(|| Reply::text(200, upgrade::FINAL));
+    let late = "the order stands, and is carried out once a majority answers";
+    awaited(handle, is_final).await.unwrap_or_else(|| Reply::text(202, late))
+}
+
+/// Waits for the outcome of the order.
+async fn carried_out(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
+    let outcome = |view: &View| members::outcome(view, id, name, since).map(Reply::from);
+    let late = "the removal is ordered and not carried out yet: `surus ctl members` shows it";
+    awaited(handle, outcome).await.unwrap_or_else(|| Reply::text(202, late))
+}
+
+/// The answer as soon as a view has it; `None`: it took too long.
+async fn awaited(handle: &Handle, answer: impl Fn(&View) -> Option<Reply>) -> Option<Reply> {
+    let deadline = Instant::now() + CARRIED_OUT_MAX;
+    let mut views = handle.view.clone();
+    loop {
+        let view = views.borrow_and_update().clone();
+        if let Some(reply) = answer(&view) {
+            return Some(reply);
+        }
+        let woken = timeout_at(deadline, views.changed()).await;
+        if !matches!(woken, Ok(Ok(()))) {
+            return None;
+        }
+    }
+}

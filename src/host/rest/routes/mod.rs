@@ -1,0 +1,8 @@
+//! The handlers of the REST routes.
+pub(crate) mod admin;
+pub(crate) mod check_config;
+pub(crate) mod failsafe;
+pub(crate) mod members;
+pub(crate) mod read;
+pub(crate) mod switchover;
+pub(crate) mod tokens;

@@ -1,0 +1,221 @@
+//! GET, HEAD and OPTIONS: requests that change nothing.
+use std::time::Duration;
+
+use actix_web::web::Query;
+use serde_json::{Value, json};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+use crate::os::clock;
+use crate::rest::auth::lockout;
+use crate::rest::handle::{Handle, Request};
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::config::redact::redacted;
+use surus_pure::consensus::saved::Saved;
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::machine::Flow;
+use surus_pure::patroni::{
+    cluster, dynamic, events, health, keys, members, metrics, output, probe, status, tokens,
+};
+use surus_pure::{doctor, dump};
+
+/// Time that `/dump` waits for the node before it answers from the views published last.
+const DUMP_WAIT: Duration = Duration::from_secs(3);
+
+/// Dumps that the node may owe at once (SEC-42).
+static DUMPS: Semaphore = Semaphore::const_new(4);
+
+/// Time that `/doctor` waits for what the node sees of its host, and looks that the node may owe at once.
+const HOST_WAIT: Duration = Duration::from_secs(3);
+static HOST_LOOKS: Semaphore = Semaphore::const_new(4);
+
+/// Time that `/snapshot` waits for a key, and keys that the node may owe at once.
+const KEY_WAIT: Duration = Duration::from_secs(1);
+static SNAPSHOT_KEYS: Semaphore = Semaphore::const_new(4);
+
+pub(crate) fn parameters(query: &str) -> Vec<(String, String)> {
+    Query::<Vec<(String, String)>>::from_query(query).map(Query::into_inner).unwrap_or_default()
+}
+
+/// Answers GET, by the first segment of the path.
+pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Reply {
+    match segment {
+        "dcs" => key(handle, path),
+        _ => snapshot(handle, |snapshot| {
+            let query = parameters(query);
+            let probe = |healthy| Reply::bare(if healthy { 200 } else { 503 });
+            match segment {
+                "patroni" => Reply::json(200, &status::body(snapshot)),
+                "cluster" => Reply::json(200, &cluster::body(snapshot)),
+                "members" => Reply::json(200, &members::body(snapshot)),
+                "tokens" => {
+                    Reply::json(200, &tokens::body(&snapshot.view.cluster, clock::epoch_s()))
+                }
+                "history" => Reply::json(200, &cluster::history(snapshot)),
+                "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
+                "metrics" => {
+                    let own = metrics::wrong_passwords(snapshot, lockout::all());
+                    Reply::metrics(metrics::text(snapshot) + &own)
+                }
+                "liveness" => probe(probe::liveness(snapshot)),
+                "readiness" => probe(probe::readiness(snapshot, &query)),
+                "replica-build" => Reply::json(200, &replica_build(snapshot)),
+                "failsafe" => match keys::failsafe(snapshot) {
+                    Some(map) => Reply::json(200, &map.into()),
+                    None => Reply::error(502, "failsafe_mode is off"),
+                },
+                _ => Reply::json(health::code(snapshot, path, &query), &status::body(snapshot)),
+            }
+        }),
+    }
+}
+
+/// True where the dynamic configuration holds what only an admin may read.
+pub fn has_secrets(handle: &Handle) -> bool {
+    snapshot(handle, |snapshot| {
+        let config = snapshot.view.cluster.config.as_ref();
+        config.is_some_and(|config| redacted(config) != *config)
+    })
+}
+
+/// Answers `GET /config` and `GET /dcs/config`; only an admin (`trusted`) sees the secrets in commands and
+/// connection strings. A `Warning` header names each key without an effect.
+pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
+    snapshot(handle, |snapshot| {
+        let cluster = &snapshot.view.cluster;
+        let config = cluster.config.as_ref();
+        match config.map(|config| if trusted { config.clone() } else { redacted(config) }) {
+            Some(config) if segment == "dcs" => Reply::text(200, config.to_string()),
+            Some(config) => Reply::json(200, &config)
+                .versioned(cluster.config_version)
+                .warned(dynamic::warnings(None, &config)),
+            None if segment == "dcs" => Reply::text(404, "there is no key config"),
+            None => Reply::error(502, "the cluster has no configuration yet"),
+        }
+    })
+}
+
+/// Answers `GET /events`.
+pub fn events(handle: &Handle) -> Reply {
+    Reply::json(200, &snapshot(handle, events::body))
+}
+
+/// Answers `GET /snapshot`: the cluster's state, its secrets included, as `surus snapshot` keeps it.
+pub async fn saved(handle: &Handle) -> Reply {
+    let drawn = made_by_node(handle, &SNAPSHOT_KEYS, |reply| Request::DrawSnapshotKey { reply });
+    let key = timeout(KEY_WAIT, drawn).await.ok().flatten();
+    let saved = snapshot(handle, |snapshot| {
+        let names = (snapshot.config.whole_scope(), snapshot.view.raft.cluster_id.clone());
+        Saved::new(&snapshot.view.cluster, names, clock::wall())
+    });
+    match saved {
+        Ok(saved) => Reply::json(200, &saved.with_key(key).sealed()),
+        Err(why) => Reply::error(503, &why),
+    }
+}
+
+/// Answers `GET /dump`; only a `trusted` reader sees what programs printed, and who changed something.
+pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
+    let mut value = dumped(handle).await;
+    if !trusted {
+        output::remove(&mut value);
+        if let Some(cluster) = value["cluster"].as_object_mut() {
+            cluster.shift_remove("events");
+        }
+    }
+    Reply::json(200, &value)
+}
+
+/// Answers `GET /doctor`; only an admin (`trusted`) is told of weak passwords. `wall`, the `balancers` that ask this
+/// member whether it leads and `untried_methods` are for `surus ctl`, which compares the members.
+pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
+    let seen = made_by_node(handle, &HOST_LOOKS, |reply| Request::HostFacts { reply });
+    let seen = timeout(HOST_WAIT, seen).await.ok().flatten();
+    let mut body = snapshot(handle, |snapshot| doctor::body(snapshot, seen.as_ref(), trusted));
+    body["wall"] = clock::wall().into();
+    body["balancers"] = balancers;
+    body["untried_methods"] = seen.map(|seen| seen.untried_methods).into();
+    Reply::json(200, &body)
+}
+
+fn key(handle: &Handle, path: &str) -> Reply {
+    let key = path.trim_start_matches('/').strip_prefix("dcs").unwrap_or_default();
+    match snapshot(handle, |snapshot| keys::value(snapshot, key)) {
+        Some(text) => Reply::text(200, text),
+        None => Reply::text(404, format!("there is no key {}", key.trim_matches('/'))),
+    }
+}
+
+/// State of this node's replica build: progress, and the machine that runs it with its last
+/// attempts.
+fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
+    let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
+    let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
+    snapshot.shown(
+        json!({"name": snapshot.config.name, "state": snapshot.state_text(), "build": build,
+        "failures": machine.map(|machine| machine.knowledge["failures"].clone()),
+        "sentence": snapshot.local.sentence, "machine": machine}),
+    )
+}
+
+/// The dump that the node makes, or one of the published views where it does not answer in time.
+async fn dumped(handle: &Handle) -> Value {
+    let made = made_by_node(handle, &DUMPS, |reply| Request::Dump { reply });
+    match timeout(DUMP_WAIT, made).await {
+        Ok(Some(value)) => value,
+        _ => {
+            let postgres = json!({"unknown": "the node's actor did not answer in time"});
+            let mut value = snapshot(handle, |snapshot| {
+                dump::assemble(
+                    snapshot.view,
+                    snapshot.local,
+                    snapshot.dynamic,
+                    snapshot.config,
+                    postgres,
+                )
+            });
+            value["wall"] = clock::wall().into();
+            value
+        }
+    }
+}
+
+/// `None` where the node owes as many answers of this kind as it may: requests for a change use the
+/// same queue. A request counts until the node has answered, however long its reader waits.
+async fn made_by_node<T: Send + 'static>(
+    handle: &Handle,
+    slots: &'static Semaphore,
+    request: impl FnOnce(oneshot::Sender<T>) -> Request,
+) -> Option<T> {
+    let slot = slots.try_acquire().ok()?;
+    let (reply, answer) = oneshot::channel();
+    handle.requests.send(request(reply)).await.ok()?;
+    let answered = tokio::spawn(async move {
+        let _slot = slot;
+        answer.await.ok()
+    });
+    answered.await.ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// Spec: SEC-42.
+    #[tokio::test]
+    async fn dumps_that_a_busy_node_owes_leave_room_for_changes() {
+        let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\nrestapi: {listen: 127.0.0.1}\n";
+        let (requests, mut queue) = mpsc::channel(64);
+        let handle = Handle { requests, ..Handle::made_up(text) };
+        for _ in 0..3 {
+            let dumps = join_all((0..40).map(|_| dumped(&handle))).await;
+            assert!(dumps.iter().all(|dump| dump["schema"] == dump::SCHEMA));
+        }
+        assert_eq!(queue.len(), 4, "the node owes so many");
+        while queue.try_recv().is_ok() {}
+    }
+}

@@ -1,0 +1,148 @@
+//! Switchover and failover: check the request, put it into the log, wait for its outcome.
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+use tokio::time::{Instant, timeout_at};
+
+use super::admin::propose;
+use crate::os::clock;
+use crate::rest::body::Body;
+use crate::rest::handle::Handle;
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::patroni::Answer;
+use surus_pure::patroni::switchover::{self, Accepted, Action};
+use surus_pure::problem::Problem;
+
+/// Time after which a request that no view shows counts as done: views may follow the log a moment
+/// later.
+const SEEN_AFTER: Duration = Duration::from_secs(2);
+
+/// Time in which a view shows what another node has put into the log, or tells of itself.
+const KNOWN_AFTER: Duration = Duration::from_millis(500);
+
+pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
+    let body = match body.required().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let accepted = match judged(handle, action, &body).await {
+        Ok(accepted) => accepted,
+        Err(answer) => return answer.into(),
+    };
+    let leader = snapshot(handle, |snapshot| snapshot.view.cluster.leader().map(str::to_owned));
+    let request = accepted.request.clone();
+    let command = match accepted.replaces.zip(request.candidate.clone()) {
+        Some((epoch, candidate)) => Command::ReplaceLeader { epoch, candidate },
+        None => Command::SetFailover { request },
+    };
+    if let Err(why) = done(propose(handle, command).await) {
+        return Reply::text(503, format!("failed to write failover key into DCS: {why}"));
+    }
+    if accepted.request.scheduled_at.is_some() {
+        return Reply::text(202, "Switchover scheduled");
+    }
+    watch(handle, &accepted, leader.as_deref()).await
+}
+
+/// Checks the request. One that the state of the cluster forbids is looked at for a moment longer: a schedule in its
+/// way may have been deleted at another node just now, or its candidate may have come back.
+async fn judged(
+    handle: &Handle,
+    action: Action,
+    body: &Map<String, Value>,
+) -> Result<Accepted, Answer> {
+    // The operator may just have resumed replay, which only the standby's next report shows.
+    let awaits_report = switchover::has_permanent_obstacle(&handle.view.borrow());
+    let report = Duration::from_millis(if awaits_report { POLL_MS_MAX } else { 0 });
+    let deadline = Instant::now() + KNOWN_AFTER + report;
+    let mut views = handle.view.clone();
+    loop {
+        views.mark_unchanged();
+        let now = clock::epoch_s();
+        let answer = snapshot(handle, |snapshot| switchover::check(snapshot, action, body, now));
+        let may_change = answer.as_ref().is_err_and(|answer| [409, 412].contains(&answer.code));
+        if !may_change || !matches!(timeout_at(deadline, views.changed()).await, Ok(Ok(()))) {
+            return answer;
+        }
+    }
+}
+
+fn done(answer: Result<Outcome, Problem>) -> Result<(), Problem> {
+    match answer? {
+        Outcome::Done => Ok(()),
+        Outcome::Refused(why) => Err(why),
+    }
+}
+
+/// Waits for the leader to change or the request to vanish; wakes with every new view.
+async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Reply {
+    let patience_s = switchover::patience_s(handle.dynamic.borrow().loop_wait_ms);
+    let begun = Instant::now();
+    let deadline = begun + Duration::from_secs(patience_s);
+    let mut views = handle.view.clone();
+    let mut seen = false;
+    loop {
+        let view = views.borrow_and_update().clone();
+        let pending = view.cluster.failover.as_ref() == Some(&accepted.request);
+        seen |= pending || begun.elapsed() >= SEEN_AFTER;
+        let settled = seen && !pending;
+        if let Some(answer) = switchover::outcome(&view, accepted, leader, settled) {
+            return answer.into();
+        }
+        let wake = if seen { deadline } else { deadline.min(begun + SEEN_AFTER) };
+        let woken = timeout_at(wake, views.changed()).await;
+        let over = Instant::now() >= deadline;
+        if over || matches!(woken, Ok(Err(_))) {
+            return switchover::unknown(accepted.action, patience_s).into();
+        }
+    }
+}
+
+/// Cancels a scheduled switchover; one that has begun cannot be cancelled.
+pub async fn delete(handle: &Handle) -> Reply {
+    let request = snapshot(handle, |snapshot| snapshot.view.cluster.failover.clone());
+    let Some(request) = request.filter(|request| request.scheduled_at.is_some()) else {
+        return Reply::text(404, "no switchover is scheduled");
+    };
+    let command = Command::ClearFailover { expected: Some(request) };
+    match done(propose(handle, command).await) {
+        Ok(()) => Reply::text(200, "scheduled switchover deleted"),
+        Err(why) => Reply::error(409, &why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+    use tokio::sync::watch;
+
+    use super::*;
+    use surus_pure::cluster::state::{Lease, Member, Purpose};
+    use surus_pure::view::View;
+
+    /// A client that was told of a change of leader by one node asks the next one, which has not heard of it yet.
+    #[tokio::test]
+    async fn a_refusal_by_an_old_view_is_looked_at_again() {
+        let text = "scope: s\nname: a\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
+        let (views, view) = watch::channel(Default::default());
+        views.send_modify(|view: &mut Arc<View>| Arc::make_mut(view).raft.quorum_at = clock::now());
+        let handle = Handle { view, ..Handle::made_up(text) };
+        let leads = async {
+            tokio::task::yield_now().await; // it has seen the old view
+            views.send_modify(|view| {
+                let cluster = &mut Arc::make_mut(view).cluster;
+                cluster.members.insert(1, Member { name: "a".into(), ..Member::default() });
+                cluster.lease = Some(Lease::new(1, 1, 2_000, Purpose::Lead));
+            });
+        };
+        let body = json!({"leader": "a"}).as_object().cloned().expect("an object");
+        let (answer, ()) = tokio::join!(judged(&handle, Action::Switchover, &body), leads);
+        let refused = answer.map(|_| ()).expect_err("no other member is there");
+        assert!(refused.text.ends_with("does not have members except leader"), "{refused:?}");
+    }
+}

@@ -1,0 +1,45 @@
+//! `POST /tokens` and `DELETE /tokens/ID`: join tokens are made and taken back.
+use super::admin::propose;
+use crate::os::clock;
+use crate::rest::body::Body;
+use crate::rest::handle::Handle;
+use crate::rest::reply::Reply;
+use crate::rest::snapshot;
+use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::patroni::tokens;
+
+/// Puts a token into the log; the reply names the members, for the part of the token that is printed.
+pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
+    let request = match body.required().await {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
+    let now_s = clock::epoch_s();
+    let wanted = snapshot(handle, |snapshot| tokens::wanted(snapshot, request, now_s));
+    let (token, issuers) = match wanted {
+        Ok(wanted) => wanted,
+        Err(answer) => return answer.into(),
+    };
+    let body = serde_json::to_value(issuers).expect("plain data");
+    done(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
+}
+
+/// Takes back the token that the path names.
+pub async fn revoke(handle: &Handle, path: &str) -> Reply {
+    let id = path.trim_matches('/').rsplit('/').next().unwrap_or_default();
+    match snapshot(handle, |snapshot| tokens::named(&snapshot.view.cluster, id)) {
+        Ok(key) => {
+            let reply = Reply::text(200, format!("the token {id} lets nobody in any more"));
+            done(handle, Command::RevokeToken { key }, reply).await
+        }
+        Err(answer) => answer.into(),
+    }
+}
+
+async fn done(handle: &Handle, command: Command, reply: Reply) -> Reply {
+    match propose(handle, command).await {
+        Ok(Outcome::Done) => reply,
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}

@@ -1,0 +1,177 @@
+//! The REST interface and its present address, which a reload may change.
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::dev::{Server, ServerHandle};
+
+use super::tls::Tls;
+use crate::os::procfs::blocking;
+use crate::rest::handle::Handle;
+use crate::rest::{current, serve_at};
+use surus_pure::config::{Config, HostPort};
+use surus_pure::problem::Problem;
+
+/// Time for the reply to the request that caused the move.
+const ANSWER_MAX: Duration = Duration::from_millis(200);
+
+/// A listening interface.
+pub struct Interface {
+    handle: Handle,
+    tls: Arc<Tls>,
+    now: RefCell<(HostPort, ServerHandle)>,
+}
+
+impl Interface {
+    /// Listens on `listen` and answers.
+    ///
+    /// # Errors
+    /// The address cannot be opened, or a file of TLS cannot be used; the sentence names it.
+    pub fn open(handle: Handle, listen: &HostPort) -> io::Result<Rc<Interface>> {
+        let tls = Tls::of(&current(&handle)).map_err(io::Error::other)?;
+        let server = serve_at(handle.clone(), listen, tls.clone())?;
+        let now = RefCell::new((listen.clone(), server.handle()));
+        actix::spawn(server);
+        Ok(Rc::new(Interface { handle, tls, now }))
+    }
+
+    /// Encrypts connections by this configuration from now on; those that are there go on.
+    ///
+    /// # Errors
+    /// A file cannot be used: new connections are as those of before.
+    pub fn encrypt(&self, config: &Config) -> Result<(), Problem> {
+        self.tls.replace(config)
+    }
+
+    /// The fingerprint of the certificate that the node has made for itself; `None`: another one is shown, or none.
+    pub fn own_fingerprint(&self) -> Option<String> {
+        self.tls.own_fingerprint()
+    }
+
+    /// The last second, counted from 1970, at which the certificate counts that is shown; `None`: none is.
+    pub fn certificate_ends_at(&self) -> Option<i64> {
+        self.tls.ends_at()
+    }
+
+    /// Takes over a certificate that was replaced, as the next connection does, however long the disk takes.
+    pub async fn renew_certificate(&self) {
+        let tls = self.tls.clone();
+        blocking(move || tls.renew()).await.ok();
+    }
+
+    /// Listens on `listen` from now on; requests under way are answered at the old address.
+    ///
+    /// # Errors
+    /// The address cannot be opened: the interface stays where it is.
+    pub fn move_to(self: &Rc<Self>, listen: &HostPort) -> Result<(), Problem> {
+        let here = self.now.borrow().0.clone();
+        match serve_at(self.handle.clone(), listen, self.tls.clone()) {
+            Ok(server) => {
+                let old = self.exchange(listen, server);
+                actix::spawn(async move { old.stop(true).await });
+                Ok(())
+            }
+            // The port may be taken by our own listener.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && here.port == listen.port => {
+                actix::spawn(self.clone().widen(here, listen.clone()));
+                Ok(())
+            }
+            Err(error) => Err(error.to_string().into()),
+        }
+    }
+
+    /// Moves to another address with the same port: the old listener is closed first, and opened
+    /// again if the new one fails.
+    async fn widen(self: Rc<Self>, from: HostPort, to: HostPort) {
+        tokio::time::sleep(ANSWER_MAX).await;
+        let old = self.now.borrow().1.clone();
+        old.stop(true).await;
+        for listen in [&to, &from] {
+            match serve_at(self.handle.clone(), listen, self.tls.clone()) {
+                Ok(server) => {
+                    self.exchange(listen, server);
+                    return;
+                }
+                Err(error) => tracing::error!(%error, "the REST interface"),
+            }
+        }
+    }
+
+    fn exchange(&self, listen: &HostPort, server: Server) -> ServerHandle {
+        let fresh = (listen.clone(), server.handle());
+        actix::spawn(server);
+        self.now.replace(fresh).1
+    }
+
+    /// Stops listening.
+    pub async fn close(&self) {
+        let handle = self.now.borrow().1.clone();
+        handle.stop(false).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+    use crate::rest::server::unix_socket::NAME;
+
+    fn handle() -> Handle {
+        let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
+        Handle::made_up(text)
+    }
+
+    /// It was moved so that some hosts reach it no more.
+    #[actix::test]
+    async fn an_interface_that_has_moved_leaves_its_old_address() {
+        let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let [first, second, third] = free.map(|it| it.local_addr().expect("it is bound").port());
+        let at = |port| HostPort { host: "127.0.0.1".into(), port };
+        let interface = Interface::open(handle(), &at(first)).expect("it opens");
+        let is_there = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
+        for (old, new) in [(first, second), (second, third)] {
+            interface.move_to(&at(new)).expect("it moves");
+            assert!(is_there(new));
+            let left = async {
+                while is_there(old) {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            assert!(tokio::time::timeout(Duration::from_secs(10), left).await.is_ok(), "{old}");
+        }
+        interface.close().await;
+    }
+
+    /// A slip in the file would else leave a node that no operator reaches.
+    #[actix::test]
+    async fn an_interface_that_cannot_move_is_back_where_it_was() {
+        let in_the_way = TcpListener::bind("127.0.0.2:0").expect("a free port");
+        let port = in_the_way.local_addr().expect("it is bound").port();
+        let at = |host: &str| HostPort { host: host.into(), port };
+        let interface = Interface::open(handle(), &at("127.0.0.1")).expect("it opens");
+        interface.clone().widen(at("127.0.0.1"), at("*")).await;
+        assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
+        interface.close().await;
+    }
+
+    /// By it operators on this host need no password, also after a reload with a slip in the port.
+    /// Spec: SEC-24.
+    #[actix::test]
+    async fn a_move_that_fails_leaves_the_socket_of_this_host() {
+        let place = tempfile::tempdir().expect("a directory");
+        let handle = handle();
+        let mut config = Config::clone(&current(&handle));
+        config.raft.data_dir = place.path().to_owned();
+        *handle.config.write().expect("no thread panics") = Arc::new(config);
+        let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let at = |port| HostPort { host: "127.0.0.1".into(), port };
+        let interface = Interface::open(handle, &at(0)).expect("it opens");
+        assert!(interface.move_to(&at(taken.local_addr().expect("it is bound").port())).is_err());
+        assert!(UnixStream::connect(place.path().join(NAME)).is_ok());
+        interface.close().await;
+    }
+}

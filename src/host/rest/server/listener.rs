@@ -1,0 +1,281 @@
+//! Connections of the REST interface. Each takes its slot before anything is read from it, so that the
+//! limits hold during a TLS handshake, too (SEC-41).
+use std::io;
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_http::error::DispatchError;
+use actix_http::{Extensions, HttpService, Protocol, Request};
+use actix_service::{
+    IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_service,
+    map_config,
+};
+use actix_web::dev::{AppConfig, Server, ServiceResponse};
+use actix_web::rt::net::{TcpStream, UnixStream};
+use actix_web::{App, HttpResponse, web};
+use tokio_util::either::Either;
+
+use super::connection_limit::{self, Place, Places};
+use super::default_host::DefaultHost;
+use super::idle_timeout::{IDLE_MAX, while_used};
+use super::tls::{self, Stream, Tls};
+use super::unix_socket;
+use crate::daemon::panics::{catch, contain};
+use crate::os::rlimit;
+use crate::rest::auth::access;
+use crate::rest::auth::audit_file::Refused;
+use crate::rest::auth::lockout::Guesses;
+use crate::rest::auth::rate_limit::Rates;
+use crate::rest::handle::Handle;
+use crate::rest::health_check_clients::Balancers;
+use crate::rest::{current, dispatch};
+use crate::tls::libpq::fingerprint;
+
+/// Limit for a client to end its side of a connection that is over.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Mark of an encrypted connection.
+pub struct Encrypted;
+
+/// Mark of a connection whose client showed a certificate that counts.
+pub struct Certified {
+    /// Its subject, as in `CN=operator`.
+    pub subject: String,
+    /// Its fingerprint, as [`fingerprint`] gives it.
+    pub fingerprint: String,
+}
+
+/// What all connections share.
+#[derive(Clone)]
+struct Door {
+    places: Places,
+    guesses: web::Data<Guesses>,
+    rates: web::Data<Rates>,
+    balancers: web::Data<Balancers>,
+    refused: web::Data<Refused>,
+    handle: Handle,
+}
+
+/// Serves on these listeners as `tls` says, and on the socket of this host in plain text. The server runs when the
+/// result is awaited or spawned.
+///
+/// # Errors
+/// A listener cannot be used.
+pub fn serve(
+    (listeners, local): (Vec<TcpListener>, Option<UnixListener>),
+    tls: Arc<Tls>,
+    handle: Handle,
+) -> io::Result<Server> {
+    let door = Door::new(handle);
+    let mut server = Server::build().workers(1).shutdown_timeout(1).disable_signals();
+    for listener in listeners {
+        let (door, tls, ending) = (door.clone(), tls.clone(), server.graceful_shutdown_signal());
+        let ends = move || {
+            let ending = ending.clone();
+            async move { ending.notified().await }
+        };
+        server = server.listen("rest", listener, move || {
+            let http = HttpService::build().client_disconnect_timeout(DISCONNECT_TIMEOUT);
+            let http = http.graceful_shutdown_signal(ends.clone()).on_connect_ext(mark);
+            let tls = tls.clone();
+            let open = move |stream: TcpStream| {
+                let (tls, client) = (tls.clone(), stream.peer_addr().ok());
+                async move {
+                    let opened = tls.open(stream).await.map_err(DispatchError::Io)?;
+                    Ok::<_, DispatchError>((DefaultHost::new(opened), Protocol::Http1, client))
+                }
+            };
+            contained(door.counted(fn_service(open).and_then(http.finish(door.app()))))
+        })?;
+    }
+    if let Some(local) = local {
+        let ending = server.graceful_shutdown_signal();
+        server = server.listen_uds("local", local, move || {
+            let ending = ending.clone();
+            let http = HttpService::build().client_disconnect_timeout(DISCONNECT_TIMEOUT);
+            let http = http.graceful_shutdown_signal(move || {
+                let ending = ending.clone();
+                async move { ending.notified().await }
+            });
+            let http = http.on_connect_ext(|stream: &DefaultHost<UnixStream>, held| {
+                unix_socket::identify(stream.get_ref(), held);
+            });
+            let plain = |stream: UnixStream| async {
+                Ok((DefaultHost::new(stream), Protocol::Http1, None))
+            };
+            contained(fn_service(plain).and_then(http.finish(door.app())))
+        })?;
+    }
+    Ok(server.run())
+}
+
+/// Wraps a service so that a panic ends only the connection on which it occurs.
+fn contained<S, F>(service: F) -> impl ServiceFactory<S, Config = (), InitError = F::InitError>
+where
+    F: ServiceFactory<S, Config = ()>,
+{
+    const SUBJECT: &str = "a REST connection";
+    apply_fn_factory(service, |stream: S, service: &F::Service| {
+        let served = catch(SUBJECT, || service.call(stream));
+        async move {
+            if let Some(served) = served {
+                contain(SUBJECT, served).await.transpose()?;
+            }
+            Ok::<(), F::Error>(())
+        }
+    })
+}
+
+fn mark(stream: &DefaultHost<Stream>, held: &mut Extensions) {
+    let Either::Right(stream) = stream.get_ref() else { return };
+    held.insert(Encrypted);
+    if let Some([own, ..]) = stream.get_ref().1.peer_certificates() {
+        held.insert(Certified { subject: tls::subject(own), fingerprint: fingerprint(own) });
+    }
+}
+
+impl Door {
+    fn new(handle: Handle) -> Door {
+        let places = Places::new(rlimit::for_strangers(connection_limit::CONNECTIONS_MAX));
+        let refused = web::Data::new(Refused::open(&current(&handle)));
+        let guesses = web::Data::new(Guesses::default());
+        let rates = web::Data::new(Rates::default());
+        let balancers = web::Data::new(Balancers::default());
+        Door { places, guesses, rates, balancers, refused, handle }
+    }
+
+    fn app(
+        &self,
+    ) -> impl ServiceFactory<
+        Request,
+        Config = (),
+        Response = ServiceResponse,
+        Error = HttpResponse,
+        InitError = (),
+        Service: Service<Request, Future: 'static> + 'static,
+        Future: 'static,
+    > + use<> {
+        let app = App::new().app_data(web::Data::new(self.handle.clone()));
+        let app = app.app_data(self.guesses.clone()).app_data(self.refused.clone());
+        let app = app.app_data(self.rates.clone()).app_data(self.balancers.clone());
+        let app = app.default_service(web::to(dispatch));
+        let app = app.into_factory().map_err(|error| error.error_response());
+        map_config(app, |()| AppConfig::default())
+    }
+
+    /// The same service for as many connections as there are slots; others are closed at once.
+    fn counted<F>(
+        &self,
+        http: F,
+    ) -> impl ServiceFactory<TcpStream, Config = (), InitError = F::InitError> + use<F>
+    where
+        F: ServiceFactory<TcpStream, Config = (), Response = ()>,
+    {
+        let door = self.clone();
+        apply_fn_factory(http, move |stream: TcpStream, http: &F::Service| {
+            let served = door.place(&stream).map(|place| (place, http.call(stream)));
+            async move {
+                match served {
+                    Some((_place, served)) => while_used(IDLE_MAX, served).await.unwrap_or(Ok(())),
+                    None => Ok(()),
+                }
+            }
+        })
+    }
+
+    fn place(&self, stream: &TcpStream) -> Option<Place> {
+        let address = stream.peer_addr().ok()?.ip();
+        self.places.take(address, access::is_favoured(address, &self.handle))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::path::Path;
+
+    use actix_web::http::header::AUTHORIZATION;
+    use actix_web::test::TestRequest;
+    use rustls::pki_types::ServerName;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+    use crate::rest::auth::lockout::DELAY;
+    use crate::tls::libpq::{SslMode, client};
+
+    /// That of a node with a password, which other hosts may send by TLS alone.
+    fn door(data_dir: &Path) -> Door {
+        let text = format!(
+            "scope: s\nname: n\nraft: {{data_dir: {}, self_addr: '127.0.0.1:1'}}\nrestapi:\n  \
+             listen: 'h:1'\n  plain: reads\n  authentication: {{username: u, password: p}}\n",
+            data_dir.display()
+        );
+        Door::new(Handle::made_up(&text))
+    }
+
+    /// Spec: SEC-41.
+    #[actix::test]
+    async fn a_flood_from_one_address_is_refused() {
+        let app = door("/absent".as_ref()).app().new_service(()).await.expect("it begins");
+        let from = SocketAddr::from(([10, 0, 0, 3], 5));
+        for _ in 0..10_000 {
+            let request = TestRequest::with_uri("/history").peer_addr(from).to_request();
+            if app.call(request).await.expect("an answer").status().as_u16() == 429 {
+                return;
+            }
+        }
+        panic!("all of them were answered");
+    }
+
+    /// A switchover may take a minute, and its client would not hear of the end.
+    /// Spec: SEC-41.
+    #[actix::test]
+    async fn a_request_that_takes_long_keeps_its_connection() {
+        let app = door("/absent".as_ref()).app().new_service(()).await.expect("it begins");
+        let from = SocketAddr::from(([127, 0, 0, 1], 5));
+        let wrong = TestRequest::with_uri("/events").peer_addr(from);
+        let wrong = wrong.insert_header((AUTHORIZATION, "Basic eDp5")).to_request();
+        let answer = while_used(DELAY / 4, app.call(wrong)).await.expect("it is waited for");
+        assert_eq!(answer.expect("an answer").status().as_u16(), 401);
+    }
+
+    /// They had to log in to this host.
+    /// Spec: SEC-22.
+    #[actix::test]
+    async fn operators_elsewhere_change_something_by_tls() {
+        let place = tempfile::tempdir().expect("a directory");
+        let door = door(place.path());
+        let tls = Tls::of(&current(&door.handle)).expect("it has a certificate");
+        let http = HttpService::build().on_connect_ext(mark).finish(door.app());
+        let http = http.new_service(()).await.expect("it begins");
+        let ours = client(&[], SslMode::Prefer, None).expect("any server is trusted");
+        let ours = TlsConnector::from(Arc::new(ours));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let at = listener.local_addr().expect("it is bound");
+        for (by_tls, wanted) in [(false, b"HTTP/1.1 426"), (true, b"HTTP/1.1 401")] {
+            let near = TcpStream::connect(at).await.expect("it listens");
+            let (far, _) = listener.accept().await.expect("it was connected");
+            let serves = async {
+                let opened = tls.open(far).await.expect("it speaks both");
+                let from = SocketAddr::from(([10, 0, 0, 3], 5));
+                http.call((DefaultHost::new(opened), Protocol::Http1, Some(from))).await.ok();
+            };
+            let asks = async {
+                let name = ServerName::try_from("h").expect("a name");
+                let mut link = match by_tls {
+                    true => Either::Right(ours.connect(name, near).await.expect("it opens")),
+                    false => Either::Left(near),
+                };
+                let request = b"POST /reload HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
+                link.write_all(request).await.expect("it reads");
+                let mut head = [0; 12];
+                link.read_exact(&mut head).await.expect("it answers");
+                assert_eq!(&head, wanted, "by TLS: {by_tls}");
+            };
+            tokio::join!(serves, asks);
+        }
+    }
+}

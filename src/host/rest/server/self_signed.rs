@@ -1,0 +1,253 @@
+//! The certificate that a node makes for its REST interface, where `restapi.certfile` names none (SEC-21).
+//!
+//! It signs itself, so a client trusts it by its file. Each new one has to be brought to those clients: hence it counts
+//! for ten years, and is replaced before that only where the node has got another address.
+//!
+//! Absent on purpose: an authority of the cluster. Its key could speak for every node, and would have to be kept safe
+//! on all of them.
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use rustls::SignatureScheme;
+use rustls::client::verify_server_name;
+use rustls::crypto::ring::default_provider;
+use rustls::crypto::ring::sign::any_ecdsa_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use x509_cert::der::asn1::{BitString, GeneralizedTime, Ia5String, UtcTime};
+use x509_cert::der::oid::db::rfc5912::ECDSA_WITH_SHA_256;
+use x509_cert::der::{self, Decode, Encode};
+use x509_cert::ext::AsExtension;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::name::Name;
+use x509_cert::serial_number::SerialNumber;
+use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
+use x509_cert::time::{Time, Validity};
+use x509_cert::{Certificate, TbsCertificate, Version};
+
+use crate::os::rng::random_id;
+use crate::os::{clock, private_file};
+use crate::tls::libpq::{fingerprint, in_time};
+use surus_pure::config::Config;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The file in `raft.data_dir` with the certificate and its key.
+const NAME: &str = "rest.pem";
+const DAY_S: u64 = 24 * 3600;
+const LIFE_S: u64 = 3650 * DAY_S;
+/// The next one takes its place this long before its end.
+const RENEWAL_S: u64 = 365 * DAY_S;
+
+/// The certificate in force, which is replaced when its time has come.
+#[derive(Debug)]
+pub struct OwnCertificate {
+    path: PathBuf,
+    names: Vec<ServerName<'static>>,
+    held: Mutex<Arc<CertifiedKey>>,
+    /// Taken while another one is made.
+    renewal: Mutex<()>,
+}
+
+impl OwnCertificate {
+    /// The certificate that lies in `raft.data_dir`, or a new one; `None`: there is no such directory.
+    ///
+    /// # Errors
+    /// None can be made, or the one that may lie there cannot be read.
+    pub fn of(config: &Config) -> Result<Option<OwnCertificate>, Problem> {
+        let dir = &config.raft.data_dir;
+        if !dir.try_exists().context(format_args!("raft.data_dir: {}", dir.display()))? {
+            return Ok(None);
+        }
+        let (path, names) = (dir.join(NAME), names(config));
+        let held = Mutex::new(kept_or_new(&path, &names, clock::epoch_s())?);
+        Ok(Some(OwnCertificate { path, names, held, renewal: Mutex::default() }))
+    }
+
+    /// The fingerprint by which the other members know this interface.
+    pub fn fingerprint(&self) -> Option<String> {
+        self.held().cert.first().map(fingerprint)
+    }
+
+    fn current(&self, now_s: u64) -> Arc<CertifiedKey> {
+        let held = self.held();
+        if lasts(&held, now_s) {
+            return held;
+        }
+        // Of two at once the file would keep the one, and the clients be shown the other.
+        let _turn = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
+        match kept_or_new(&self.path, &self.names, now_s) {
+            Ok(fresh) => {
+                *self.held.lock().unwrap_or_else(PoisonError::into_inner) = fresh.clone();
+                fresh
+            }
+            Err(problem) => {
+                tracing::error!(%problem, "the certificate of before goes on");
+                held
+            }
+        }
+    }
+
+    /// The lock is not kept while a disk is waited for: the node reads the fingerprint with each of its facts.
+    pub(crate) fn held(&self) -> Arc<CertifiedKey> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl ResolvesServerCert for OwnCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.current(clock::epoch_s()))
+    }
+}
+
+/// The names and addresses that the configuration has for this node, and those that every host has.
+fn names(config: &Config) -> Vec<ServerName<'static>> {
+    let restapi = &config.restapi;
+    let given = [restapi.connect_address.host.clone(), restapi.listen.host.clone()];
+    let here = ["localhost", "127.0.0.1", "::1"].map(String::from);
+    let is_any = |name: &String| name.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    let all: BTreeSet<String> = given.into_iter().chain(here).filter(|it| !is_any(it)).collect();
+    // In a certificate no name ends with a dot.
+    let all = all.iter().map(|name| name.trim_end_matches('.').to_owned());
+    all.filter_map(|name| ServerName::try_from(name).ok()).collect()
+}
+
+/// Does it count now, and for as long as it should?
+fn lasts(held: &CertifiedKey, now_s: u64) -> bool {
+    let at = |s: u64| UnixTime::since_unix_epoch(Duration::from_secs(s));
+    let counts = |s| held.cert.first().is_some_and(|own| in_time(own, at(s)).is_ok());
+    counts(now_s) && counts(now_s + RENEWAL_S)
+}
+
+fn has_names(held: &CertifiedKey, names: &[ServerName<'static>]) -> bool {
+    let Some(own) = held.cert.first() else { return false };
+    let Ok(own) = ParsedCertificate::try_from(own) else { return false };
+    names.iter().all(|name| verify_server_name(&own, name).is_ok())
+}
+
+fn kept_or_new(
+    path: &Path,
+    names: &[ServerName<'static>],
+    now_s: u64,
+) -> Result<Arc<CertifiedKey>, Problem> {
+    let kept = kept(path)?.filter(|kept| lasts(kept, now_s) && has_names(kept, names));
+    kept.map_or_else(|| draw(path, names, now_s), Ok).map(Arc::new)
+}
+
+/// The pair in the file; `None`: there is none that this account wrote. One that cannot be read may be what clients
+/// trust, and is not replaced.
+fn kept(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
+    let text = private_file::read(path).map_err(|error| {
+        let file = path.display();
+        problem!("{file}: {error}; make it readable, or move it aside for another certificate")
+    })?;
+    Ok(text.and_then(|text| pair(text.as_bytes())))
+}
+
+fn pair(text: &[u8]) -> Option<CertifiedKey> {
+    let certificate = CertificateDer::from_pem_slice(text).ok()?;
+    let key = PrivateKeyDer::from_pem_slice(text).ok()?;
+    CertifiedKey::from_der(vec![certificate], key, &default_provider()).ok()
+}
+
+/// Makes a pair and writes it. One that cannot be written counts until the next start.
+fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<CertifiedKey, Problem> {
+    const WHAT: &str = "a certificate for the REST interface cannot be made";
+    let drawn = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+    let key = PrivatePkcs8KeyDer::from(drawn.context(WHAT)?.as_ref().to_vec());
+    // Beside them the host's own. It is another one in each new container, and no reason for a new certificate.
+    let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
+    let names: Vec<_> = names.iter().cloned().chain(own).collect();
+    let certificate = certificate(&key, &names, now_s).context(WHAT)?;
+    let text = pem("CERTIFICATE", &certificate) + &pem("PRIVATE KEY", key.secret_pkcs8_der());
+    let file = path.display();
+    match private_file::write_for_good(path, &text) {
+        Ok(()) => tracing::info!(%file, "a new certificate for the REST interface"),
+        Err(error) => {
+            tracing::warn!(%file, %error, "the REST interface has another certificate after a restart");
+        }
+    }
+    let chain = vec![CertificateDer::from(certificate)];
+    CertifiedKey::from_der(chain, key.into(), &default_provider()).context(WHAT)
+}
+
+/// A certificate in DER that this key signs for itself.
+fn certificate(
+    key: &PrivatePkcs8KeyDer<'_>,
+    names: &[ServerName<'_>],
+    now_s: u64,
+) -> Result<Vec<u8>, Problem> {
+    let key = any_ecdsa_type(&PrivateKeyDer::from(key.clone_key())).context("its key")?;
+    let public = key.public_key().ok_or("its key has no public half")?;
+    let unsigned = unsigned(public.as_ref(), names, now_s).context("its names and dates")?;
+    let signer = key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256]);
+    let signer = signer.ok_or("its key signs in another way")?;
+    let signed = signer.sign(&unsigned.to_der().context("its form")?).context("its signature")?;
+    let whole = Certificate {
+        signature_algorithm: unsigned.signature.clone(),
+        tbs_certificate: unsigned,
+        signature: BitString::from_bytes(&signed).context("its signature")?,
+    };
+    whole.to_der().context("its form")
+}
+
+fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<TbsCertificate> {
+    let number = random_id();
+    // OpenSSL looks a certificate up by its subject: that of each has to be another.
+    let subject: Name = format!("CN=surus-{number:x}").parse()?;
+    let names = SubjectAltName(names.iter().filter_map(general).collect());
+    Ok(TbsCertificate {
+        version: Version::V3,
+        serial_number: SerialNumber::from(number),
+        signature: AlgorithmIdentifierOwned { oid: ECDSA_WITH_SHA_256, parameters: None },
+        issuer: subject.clone(),
+        validity: Validity {
+            not_before: time(now_s.saturating_sub(DAY_S))?,
+            not_after: time(now_s + LIFE_S)?,
+        },
+        subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(public)?,
+        issuer_unique_id: None,
+        subject_unique_id: None,
+        extensions: Some(vec![names.to_extension(&subject, &[])?]),
+        subject,
+    })
+}
+
+fn general(name: &ServerName<'_>) -> Option<GeneralName> {
+    match name {
+        ServerName::DnsName(name) => {
+            let text: &str = name.as_ref();
+            Ia5String::new(text).ok().map(GeneralName::DnsName)
+        }
+        ServerName::IpAddress(ip) => Some(GeneralName::from(IpAddr::from(*ip))),
+        _ => None,
+    }
+}
+
+/// Up to 2049 in the one form, from 2050 on in the other (RFC 5280, section 4.1.2.5).
+fn time(at_s: u64) -> der::Result<Time> {
+    let at = Duration::from_secs(at_s);
+    match UtcTime::from_unix_duration(at) {
+        Ok(time) => Ok(Time::UtcTime(time)),
+        Err(_) => GeneralizedTime::from_unix_duration(at).map(Time::GeneralTime),
+    }
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let text = BASE64_STANDARD.encode(der);
+    let lines = text.as_bytes().chunks(64).map(String::from_utf8_lossy);
+    let body: String = lines.flat_map(|line| [line, "\n".into()]).collect();
+    format!("-----BEGIN {label}-----\n{body}-----END {label}-----\n")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,171 @@
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::SingleCertAndKey;
+use rustls::version::{TLS12, TLS13};
+use tokio_rustls::TlsConnector;
+
+use super::*;
+use crate::tls::libpq::{SslMode, client};
+use surus_pure::config::load;
+
+fn pair(at: &Path, name: &str) -> ServerTls {
+    lasting(at, name, "30")
+}
+
+fn lasting(at: &Path, name: &str, days: &str) -> ServerTls {
+    let (certfile, keyfile) = (at.join(name), at.join(format!("{name}.key")));
+    let made = Command::new("openssl")
+        .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days, "-out"])
+        .arg(&certfile)
+        .arg("-keyout")
+        .arg(&keyfile)
+        .output();
+    assert!(made.expect("openssl").status.success());
+    ServerTls { certfile, keyfile, ..ServerTls::default() }
+}
+
+/// Spec: SEC-29.
+#[test]
+fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
+    let at = tempfile::tempdir().expect("a folder");
+    let (used, next) = (pair(at.path(), "used"), pair(at.path(), "next"));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let served = Certificate::of(&used, &provider).expect("a pair");
+    let before = served.current().cert.clone();
+    fs::rename(&next.certfile, &used.certfile).expect("it can be replaced");
+    assert_eq!(served.current().cert, before, "its key is not there yet");
+    fs::rename(&next.keyfile, &used.keyfile).expect("it can be replaced");
+    assert_ne!(served.current().cert, before);
+}
+
+/// An alert on the one of before would never end.
+/// Spec: SEC-29.
+#[test]
+fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
+    let at = tempfile::tempdir().expect("a folder");
+    let (used, next) = (pair(at.path(), "used"), lasting(at.path(), "next", "90"));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let served = Certificate::of(&used, &provider).expect("a pair");
+    let before = served.ends_at().expect("it has one");
+    fs::rename(&next.certfile, &used.certfile).expect("it can be replaced");
+    fs::rename(&next.keyfile, &used.keyfile).expect("it can be replaced");
+    assert_eq!(Some(before), served.ends_at(), "nothing was read");
+    served.current();
+    let days = (served.ends_at().expect("it has one") - before + 3600) / 86_400;
+    assert_eq!(days, 60);
+}
+
+/// Clients connect all the while, and each pair is written in place, the certificate half at first.
+/// Spec: SEC-29.
+#[test]
+fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
+    let at = tempfile::tempdir().expect("a folder");
+    let (used, other) = (pair(at.path(), "used"), pair(at.path(), "other"));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let texts = [&used, &other].map(|pair| {
+        let read = |path: &Path| fs::read(path).expect("there");
+        let chain = certificates("certfile", &pair.certfile.display().to_string());
+        (read(&pair.certfile), read(&pair.keyfile), chain.expect("a certificate"))
+    });
+    let served = Certificate::of(&used, &provider).expect("a pair");
+    let over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                while !over.load(SeqCst) {
+                    let shown = served.current().cert.clone();
+                    assert!(texts.iter().any(|(.., chain)| *chain == shown));
+                    std::thread::sleep(Duration::from_micros(200));
+                }
+            });
+        }
+        for round in 1..=100 {
+            let (cert, key, chain) = &texts[round % 2];
+            fs::write(&used.certfile, &cert[..cert.len() / 2]).expect("written");
+            fs::write(&used.keyfile, key).expect("written");
+            served.current();
+            fs::write(&used.certfile, cert).expect("written");
+            let shown = served.current().cert.clone();
+            if shown != *chain {
+                over.store(true, SeqCst);
+                panic!("change {round} went unnoticed");
+            }
+        }
+        over.store(true, SeqCst);
+    });
+}
+
+#[test]
+fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
+    let at = tempfile::tempdir().expect("a folder");
+    let own = pair(at.path(), "client").certfile;
+    let own = certificates("cafile", &own.display().to_string()).expect("a certificate");
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let clients = Clients::new(own.clone(), false, provider).expect("it can be read");
+    let counts = |at| clients.verify_client_cert(&own[0], &[], at).is_ok();
+    let now = UnixTime::now();
+    assert!(counts(now));
+    let next_year = std::time::Duration::from_secs(now.as_secs() + 365 * 24 * 3600);
+    assert!(!counts(UnixTime::since_unix_epoch(next_year)));
+}
+
+/// A certificate is public, and everybody can make one: its key and its authority say whose it is.
+/// Spec: SEC-20.
+#[tokio::test]
+async fn a_client_is_known_by_its_key_and_its_authority() {
+    let at = tempfile::tempdir().expect("a folder");
+    let (known, other) = (pair(at.path(), "known"), pair(at.path(), "other"));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let chain = |of: &ServerTls| {
+        certificates("certfile", &of.certfile.display().to_string()).expect("a certificate")
+    };
+    let shown = |of: &ServerTls, with: &ServerTls| {
+        let key = PrivateKeyDer::from_pem_file(&with.keyfile).expect("a key");
+        let key = provider.key_provider.load_private_key(key).expect("it can sign");
+        Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain(of), key)))
+    };
+    let cases = [(&known, &known, true), (&known, &other, false), (&other, &other, false)];
+    for version in [&TLS12, &TLS13] {
+        for (of, with, counts) in cases {
+            let clients = Clients::new(chain(&known), false, provider.clone()).expect("it is read");
+            let ours = ServerConfig::builder_with_provider(provider.clone())
+                .with_protocol_versions(&[version])
+                .expect("it is known")
+                .with_client_cert_verifier(Arc::new(clients))
+                .with_cert_resolver(shown(&known, &known));
+            let ours = TlsAcceptor::from(Arc::new(ours));
+            let mut theirs = client(&[], SslMode::Prefer, None).expect("any server is trusted");
+            theirs.client_auth_cert_resolver = shown(of, with);
+            let theirs = TlsConnector::from(Arc::new(theirs));
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let name = ServerName::try_from("node").expect("a name");
+            let (opened, _) = tokio::join!(ours.accept(far), theirs.connect(name, near));
+            assert_eq!(opened.is_ok(), counts, "{version:?}");
+        }
+    }
+}
+
+/// Clients that trust the node's own certificate would be refused, or go on in plain text.
+#[test]
+fn a_reload_without_a_certificate_leaves_tls_as_it_was() {
+    let at = tempfile::tempdir().expect("a folder");
+    let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
+                restapi: {listen: 127.0.0.1:8008}\n";
+    let mut config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+    config.raft.data_dir = at.path().to_owned();
+    let mut spoiled = config.clone();
+    // No file system takes a name of this length: the look fails, for root, too.
+    spoiled.raft.data_dir = at.path().join("x".repeat(300));
+    let offers_tls = |tls: &Tls| tls.0.read().expect("it is whole").acceptor.is_some();
+    let tls = Tls::of(&config).expect("one is made");
+    assert!(tls.replace(&spoiled).is_err_and(|why| why.says("raft.data_dir")));
+    assert!(offers_tls(&tls));
+    let started = Tls::of(&spoiled).expect("a node starts without");
+    assert!(!offers_tls(&started));
+}

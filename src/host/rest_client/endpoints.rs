@@ -1,0 +1,97 @@
+//! Base addresses at which the nodes of a cluster are asked: by the configuration, and by what a node answers.
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+
+use serde_json::Value;
+
+use crate::config::local_member::scheme;
+use surus_pure::config::{Config, HostPort, REST_PORT};
+use surus_pure::problem::{Problem, problem};
+
+pub(super) fn member_doors(members: &Value) -> Vec<String> {
+    let Some(members) = members.as_object() else {
+        return Vec::new();
+    };
+    members.values().filter_map(|member| member["api_url"].as_str()).map(base).collect()
+}
+
+/// The body of `/cluster`, unless the configuration names this address and another cluster: a port is easily left as it
+/// was in the file of another. An address that was given beside the configuration may be of any cluster.
+pub(super) fn of_own_cluster(
+    config: Option<&Config>,
+    door: &str,
+    body: Value,
+) -> Result<Value, Problem> {
+    let names = |config: &&Config| configured_doors(config).iter().any(|own| own == door);
+    let own = config.filter(names).map(|config| config.scope.as_str()).unwrap_or_default();
+    let its = body["scope"].as_str().unwrap_or_default();
+    if own.is_empty() || its.is_empty() || own == its {
+        return Ok(body);
+    }
+    Err(problem!("{door} is a node of the cluster {its}, and the configuration is of {own}"))
+}
+
+/// Base address `http://host:port` of an address or URL; another scheme than `https` is replaced by `http`.
+pub fn base(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+    let scheme = if scheme.eq_ignore_ascii_case("https") { "https" } else { "http" };
+    format!("{scheme}://{}", rest.split('/').next().unwrap_or_default())
+}
+
+/// True where `host:port` is this host itself: a request stays off the network.
+pub(super) fn stays_here(at: &str) -> bool {
+    let resolved: Vec<SocketAddr> = at.to_socket_addrs().into_iter().flatten().collect();
+    !resolved.is_empty() && resolved.iter().all(is_own)
+}
+
+/// For packets to an address of this host the kernel takes the same one as the sender's. None is sent for that.
+/// (To bind to the address is no proof: `net.ipv4.ip_nonlocal_bind` allows it for those of others.)
+fn is_own(at: &SocketAddr) -> bool {
+    let any: IpAddr = match at {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0));
+    let sender = socket.and_then(|socket| socket.connect(at).and_then(|()| socket.local_addr()));
+    at.ip().is_loopback() || sender.is_ok_and(|sender| sender.ip() == at.ip())
+}
+
+/// Our own REST addresses first, then the same port on the hosts of the Raft partners. Without an
+/// address of our own it is the usual port, also on the host of `raft.self_addr`.
+pub fn configured_doors(config: &Config) -> Vec<String> {
+    let (own, scheme) = (&config.restapi.connect_address, scheme(config));
+    let port = if own.port > 0 { own.port } else { REST_PORT };
+    let nearest = Some(&config.raft.self_addr).filter(|at| own.port == 0 && !at.host.is_empty());
+    let partners = nearest.into_iter().chain(&config.raft.partner_addrs);
+    let partners =
+        partners.map(|addr| format!("{scheme}{}", HostPort { host: addr.host.clone(), port }));
+    own_doors(config).into_iter().chain(partners).collect()
+}
+
+/// Base addresses of this node's own daemon.
+pub fn own_doors(config: &Config) -> Vec<String> {
+    let reachable = |at: &HostPort| {
+        let host = match at.host.as_str() {
+            "" | "*" | "0.0.0.0" | "::" => "127.0.0.1",
+            host => host,
+        };
+        HostPort { host: host.to_owned(), port: at.port }
+    };
+    [&config.restapi.connect_address, &config.restapi.listen]
+        .into_iter()
+        .filter(|address| address.port > 0)
+        .map(|address| format!("{}{}", scheme(config), reachable(address)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_lose_scheme_and_path() {
+        assert_eq!(base("http://10.0.0.1:8008/patroni"), "http://10.0.0.1:8008");
+        assert_eq!(base("https://10.0.0.1:8008/patroni"), "https://10.0.0.1:8008");
+        assert_eq!(base("10.0.0.1:8008"), "http://10.0.0.1:8008");
+        assert_eq!(base("raft://[::1]:8008/service"), "http://[::1]:8008");
+    }
+}

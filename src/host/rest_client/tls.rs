@@ -1,0 +1,195 @@
+//! TLS for the REST client, by the section `ctl`; servers are trusted as by libpq's keywords.
+use std::fmt;
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ClientConfig, ClientConnection, StreamOwned};
+use ureq::Error;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
+    TransportAdapter,
+};
+
+use super::pinning::Pins;
+use crate::tls::key_pair::Files;
+use crate::tls::libpq::{self, SslMode};
+use surus_pure::config::ClientTls;
+use surus_pure::problem::Problem;
+
+/// Limit for a member's part in a handshake. That for connecting finds hosts that are gone, and is too short for
+/// busy ones.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+
+/// Encrypts connections to addresses that begin with `https`. Its files are read for each of them, and for
+/// no other.
+pub struct Encrypting {
+    /// The section `ctl`.
+    pub tls: ClientTls,
+    /// The certificate of this node's own REST interface, which is trusted where no authority is named; `None`: it has
+    /// none.
+    pub own: Option<PathBuf>,
+    /// The members that are known by their own certificates.
+    pub pins: Arc<Pins>,
+}
+
+impl Encrypting {
+    /// TLS to the server that has the certificate with the fingerprint `pin`; `None`: to each that is trusted.
+    fn config(&self, pin: Option<String>) -> Result<ClientConfig, Problem> {
+        let mut client = pin.map_or_else(|| self.trusting(), libpq::client_pinned)?;
+        if let Some(certfile) = &self.tls.certfile {
+            let keyfile = self.tls.keyfile.as_ref().unwrap_or(certfile);
+            let password = self.tls.keyfile_password.as_ref();
+            let shown = Files { section: "ctl", certfile, keyfile, password };
+            let shown = shown.read(client.crypto_provider())?;
+            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(shown));
+        }
+        Ok(client)
+    }
+
+    fn trusting(&self) -> Result<ClientConfig, Problem> {
+        let config = &self.tls;
+        let text = |path: &PathBuf| path.to_string_lossy().into_owned();
+        let root = match (&config.cacert, config.insecure) {
+            (_, true) => None,
+            (Some(path), false) => Some(text(path)),
+            (None, false) => Some("system".into()),
+        };
+        let options: Vec<(String, String)> =
+            root.into_iter().map(|root| ("sslrootcert".into(), root)).collect();
+        let mode = if config.insecure { SslMode::Prefer } else { SslMode::VerifyFull };
+        // One that this account may not read is not trusted; the refusal then says what to do.
+        let own = self.own.as_ref().filter(|_| config.cacert.is_none());
+        let own = own.and_then(|path| libpq::certificates("restapi.certfile", &text(path)).ok());
+        libpq::client_trusting(own.unwrap_or_default(), &options, mode)
+    }
+}
+
+/// The error of a handshake, with what to do about it; the server's fingerprint may be a given one.
+fn told(error: io::Error, is_given: bool) -> io::Error {
+    use rustls::Error::{InvalidCertificate, InvalidMessage};
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    io::Error::other(match cause {
+        Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) if is_given => {
+            String::from(
+                "it shows another certificate than the one with the fingerprint behind #: compare that with the \
+                 certificate on the member's own host; if it is right, another host answers at the address",
+            )
+        }
+        Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => String::from(
+            "it shows another certificate than its daemon has told the cluster: try again if that was started just \
+             now; if not, another host answers at its address",
+        ),
+        Some(InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. },
+        )) => String::from(
+            "its certificate has ended, if this host's clock is right: replace the file of restapi.certfile there, \
+             which counts at once, or leave certificates unchecked until then (-k)",
+        ),
+        Some(InvalidCertificate(_)) => format!(
+            "{error}: name the certificates that sign those of the nodes as ctl.cacert, or leave them unchecked (-k)"
+        ),
+        Some(InvalidMessage(_)) => format!(
+            "it speaks no TLS ({error}), and a password is not sent to another host in clear: run the command there"
+        ),
+        _ => return error,
+    })
+}
+
+impl fmt::Debug for Encrypting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Encrypting")
+    }
+}
+
+impl<In: Transport> Connector<In> for Encrypting {
+    type Out = Either<In, Encrypted>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails,
+        chained: Option<In>,
+    ) -> Result<Option<Self::Out>, Error> {
+        let Some(transport) = chained else { return Ok(None) };
+        if !details.needs_tls() || transport.is_tls() {
+            return Ok(Some(Either::A(transport)));
+        }
+        let wrong = |text: String| Error::Io(io::Error::other(text));
+        let address = details.uri.authority().map_or("", |authority| authority.as_str());
+        let given = self.pins.given(address);
+        let is_given = given.is_some();
+        let pin = self.pins.of(address).filter(|_| !is_given && !self.tls.insecure);
+        // A member that has told its certificate asks for none.
+        let config = pin.map_or_else(|| self.config(given), libpq::client_pinned);
+        let config = config.map_err(|problem| wrong(problem.to_string()))?;
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let name = ServerName::try_from(host).map_err(|error| wrong(error.to_string()))?;
+        let mut conn = ClientConnection::new(Arc::new(config), name)
+            .map_err(|error| wrong(error.to_string()))?;
+        let mut sock = TransportAdapter::new(transport.boxed(), details.current_time.clone());
+        sock.set_timeout(NextTimeout { after: HANDSHAKE_MAX.into(), ..details.timeout });
+        conn.complete_io(&mut sock).map_err(|error| told(error, is_given))?;
+        let (input, output) =
+            (details.config.input_buffer_size(), details.config.output_buffer_size());
+        let buffers = LazyBuffers::new(input, output);
+        Ok(Some(Either::B(Encrypted { buffers, stream: StreamOwned { conn, sock } })))
+    }
+}
+
+/// An encrypted connection.
+pub struct Encrypted {
+    buffers: LazyBuffers,
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+}
+
+impl fmt::Debug for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Encrypted")
+    }
+}
+
+impl Transport for Encrypted {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.stream.get_mut().set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..amount])?;
+        Ok(())
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.stream.get_mut().set_timeout(timeout);
+        let amount = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(amount);
+        Ok(amount > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.get_mut().get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No authority helps against that, and it was to be named.
+    #[test]
+    fn a_certificate_that_has_ended_is_to_be_replaced() {
+        let said = |why: CertificateError| {
+            let error = rustls::Error::InvalidCertificate(why);
+            told(io::Error::new(io::ErrorKind::InvalidData, error), false).to_string()
+        };
+        assert!(said(CertificateError::Expired).contains("replace the file of restapi.certfile"));
+        assert!(said(CertificateError::UnknownIssuer).contains("ctl.cacert"));
+    }
+}

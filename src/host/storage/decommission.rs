@@ -1,0 +1,243 @@
+//! The end of a node's part in a cluster: its state is moved aside, with a date. PostgreSQL and its data are not
+//! touched, also where they lie in the state directory.
+//!
+//! What lies in the state directory goes into a directory in it, as the state directory may be a mount point, and the
+//! daemon's account may have no rights above it. The Raft log goes last, and its lock is held until then: a daemon
+//! that starts meanwhile ends, and one that starts later finds nothing. A run that was interrupted is gone on with in
+//! its directory.
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, mkdirat, openat, renameat, statat};
+use rustix::io::Errno;
+
+use super::durable;
+use crate::os::fs::Files;
+use crate::postgres::datadir::external_dirs::outside;
+use crate::postgres::process::backends::real_path;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// Beginning of the names of directories that hold an earlier state.
+const ASIDE: &str = "removed-";
+const LOG: &str = "log";
+
+/// True where a cluster's state lies in this directory.
+///
+/// # Errors
+/// It cannot be looked at.
+pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
+    let log = state_dir.join(LOG);
+    match std::fs::symlink_metadata(&log) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(problem!("{}: {error}", log.display())),
+    }
+}
+
+/// Moves a stopped node's state aside; the path where it lies then. `data_dir`, that of PostgreSQL, stays where it is,
+/// with its WAL and tablespaces.
+///
+/// # Errors
+/// One sentence: a daemon uses it, there is none, or it cannot be moved.
+pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, Problem> {
+    let log = state_dir.join(LOG);
+    if !is_there(state_dir)? {
+        return Err(problem!("{}: there is no state of a cluster to remove", state_dir.display()));
+    }
+    let _held = durable::lock(&log).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            problem!("{}: {error}: stop Surus on this node first", log.display())
+        }
+        _ => problem!("{}: {error}", log.display()),
+    })?;
+    let name = format!("{ASIDE}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
+    let data = data_dir.map_or(Ok(Vec::new()), places_of)?;
+    let aside = move_into(state_dir, &data, &name)
+        .context(format_args!("{} cannot be moved aside", state_dir.display()))?;
+    Ok(state_dir.join(aside))
+}
+
+/// The directories of PostgreSQL's data: its WAL and tablespaces may lie elsewhere.
+fn places_of(data_dir: &Path) -> Result<Vec<PathBuf>, Problem> {
+    let elsewhere = outside(Files::of(None), data_dir, None)?.into_iter().map(|one| one.target);
+    Ok(elsewhere.chain([data_dir.to_owned()]).collect())
+}
+
+/// Works on opened directories: as root, no link that another account puts there is followed. Returns the name of the
+/// directory where the state lies then.
+fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<String> {
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let home = File::open(state_dir)?;
+    let open = |name: &str| openat(&home, name, flags, Mode::empty()).map(File::from);
+    let (mut earlier, mut state) = (Vec::new(), Vec::new());
+    for entry in Dir::read_from(&home)? {
+        let entry = entry?.file_name().to_owned();
+        let text = entry.to_string_lossy().into_owned();
+        let has_data = is_of_data(&state_dir.join(&text), data);
+        if text.starts_with(ASIDE) {
+            earlier.push(text);
+        } else if !has_data && ![".", "..", LOG].contains(&&*text) {
+            state.push(entry);
+        }
+    }
+    let last = earlier.into_iter().max();
+    let name = match last.filter(|last| open(last).is_ok_and(|aside| is_begun(&aside, &state))) {
+        Some(begun) => begun,
+        None => make_new(&home, name)?,
+    };
+    let aside = open(&name)?;
+    give_to_owner(&aside, &home)?;
+    for entry in &state {
+        renameat(&home, entry, &aside, entry)?;
+    }
+    renameat(&home, LOG, &aside, LOG)?;
+    aside.sync_all()?;
+    home.sync_all()?;
+    Ok(name)
+}
+
+/// Gives a directory that root has made in `home` to the owner of `home`: a daemon stays root while anything there is
+/// root's.
+fn give_to_owner(made: &File, home: &File) -> io::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let owner = home.metadata()?;
+    fchown(made, Some(owner.uid()), Some(owner.gid()))
+}
+
+/// True where PostgreSQL's data lie at this path or below it, links followed: the next daemon would find none there, and
+/// create another cluster. Also for what has their name, and an end: the mark of a copy that is not done stays with it.
+fn is_of_data(path: &Path, data: &[PathBuf]) -> bool {
+    let real = |path: &Path| real_path(path).unwrap_or_else(|_| path.to_owned());
+    let named = |path: &Path| {
+        let above = real(path.parent().unwrap_or(path));
+        above.join(path.file_name().unwrap_or_default()).display().to_string()
+    };
+    data.iter().any(|data_dir| {
+        let is_beside = named(path).starts_with(&format!("{}.", named(data_dir)));
+        is_beside || real(data_dir).starts_with(real(path))
+    })
+}
+
+/// True for the directory of a run that was interrupted: the log, which goes last, is not there. Where a daemon has
+/// written anew what lies there, nothing is added, as nothing may be replaced.
+fn is_begun(aside: &File, state: &[CString]) -> bool {
+    let mut names = state.iter().map(|name| name.as_bytes()).chain([LOG.as_bytes()]);
+    names.all(|name| matches!(statat(aside, name, AtFlags::SYMLINK_NOFOLLOW), Err(Errno::NOENT)))
+}
+
+/// Makes a directory of this name, or with a number after it: an earlier run may have ended within the same second.
+fn make_new(home: &File, name: &str) -> io::Result<String> {
+    let (mut free, mut number) = (name.to_owned(), 1);
+    loop {
+        match mkdirat(home, &free, Mode::from_raw_mode(0o700)) {
+            Err(Errno::EXIST) => number += 1,
+            made => {
+                made?;
+                return Ok(free);
+            }
+        }
+        free = format!("{name}-{number}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Spec: CL-5.
+    #[test]
+    fn a_state_in_use_is_not_touched_and_a_stopped_one_is_moved_whole() {
+        let home = tempfile::tempdir().expect("a directory");
+        let said =
+            |outcome: Result<PathBuf, Problem>| outcome.expect_err("it is refused").to_string();
+        assert!(said(move_aside(home.path(), None)).contains("no state of a cluster"));
+        assert_eq!(is_there(&home.path().join("absent")), Ok(false));
+        std::fs::write(home.path().join("file"), "").expect("written");
+        assert!(is_there(&home.path().join("file")).is_err(), "cannot look is not: is not there");
+        std::fs::create_dir_all(home.path().join("postgresql")).expect("made");
+        std::fs::create_dir(home.path().join(LOG)).expect("made");
+        let daemon = durable::lock(&home.path().join(LOG)).expect("free");
+        assert!(said(move_aside(home.path(), None)).contains("stop Surus on this node first"));
+        assert!(home.path().join("postgresql").exists());
+        drop(daemon);
+        let aside = move_aside(home.path(), None).expect("no daemon uses it");
+        assert!(aside.join("postgresql").exists() && aside.join(LOG).exists());
+        let left: Vec<_> = std::fs::read_dir(home.path()).expect("readable").collect();
+        assert_eq!(left.len(), 1, "an empty place for the next cluster: {left:?}");
+    }
+
+    /// After `sudo surus rejoin` the next daemon that root started stayed root (SEC-30).
+    #[test]
+    fn what_root_moves_aside_belongs_to_the_daemons_account() {
+        if !rustix::process::geteuid().is_root() {
+            return eprintln!("SKIPPED: only root gives files to another account");
+        }
+        let home = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(home.path().join(LOG)).expect("made");
+        std::os::unix::fs::chown(home.path(), Some(65_534), None).expect("given");
+        let aside = move_aside(home.path(), None).expect("no daemon uses it");
+        assert_eq!(std::fs::metadata(aside).expect("it is there").uid(), 65_534);
+    }
+
+    /// The next daemon would find none, and create another cluster. Promise P4.
+    #[test]
+    fn data_in_the_state_directory_stay_where_they_are() {
+        for data in ["15/main", "link"] {
+            let home = tempfile::tempdir().expect("a directory");
+            let state = home.path().join("state");
+            for dir in ["disk", "state/15/main", "state/journal", "state/log", "state/wal"] {
+                std::fs::create_dir_all(home.path().join(dir)).expect("made");
+            }
+            std::os::unix::fs::symlink("../disk", state.join("link")).expect("a link");
+            let link = state.join(data).join("pg_wal");
+            std::os::unix::fs::symlink(state.join("wal"), link).expect("a link");
+            let mark = state.join(format!("{data}.surus-incomplete"));
+            std::fs::write(&mark, "basebackup").expect("written");
+            let aside = move_aside(&state, Some(&state.join(data))).expect("no daemon uses it");
+            assert!(aside.join("journal").exists() && state.join(data).exists(), "{data}");
+            assert!(mark.exists(), "half a copy would count as a whole one");
+            assert!(state.join("wal").exists(), "a server may write there");
+        }
+    }
+
+    /// The next copy would fill the disk of the state.
+    #[test]
+    fn a_link_to_the_disk_of_data_that_are_gone_stays() {
+        let home = tempfile::tempdir().expect("a directory");
+        let [disk, link] = ["disk", "link"].map(|name| home.path().join(name));
+        std::fs::create_dir(&disk).expect("made");
+        std::os::unix::fs::symlink(&disk, &link).expect("a link");
+        for data in ["main", "15/main"] {
+            assert!(is_of_data(&link, &[link.join(data)]), "{data}");
+        }
+        assert!(!is_of_data(&link, &[home.path().join("main")]));
+    }
+
+    /// One state in two directories cannot be taken back by moving one.
+    #[test]
+    fn a_run_that_was_interrupted_is_gone_on_with() {
+        let home = tempfile::tempdir().expect("a directory");
+        let make = |names: &[&str]| {
+            let mut dirs = names.iter().map(|name| home.path().join(name));
+            dirs.try_for_each(std::fs::create_dir_all).expect("made");
+        };
+        let moved = |name: &str| move_into(home.path(), &[], name).expect("no daemon uses it");
+        make(&["removed-1/journal", "postgresql", LOG]);
+        assert_eq!(moved("removed-2"), "removed-1");
+        for part in ["journal", "postgresql", LOG] {
+            assert!(home.path().join("removed-1").join(part).exists(), "{part}");
+        }
+        make(&[LOG]);
+        assert_eq!(moved("removed-1"), "removed-1-2", "that one is whole");
+        make(&["removed-3/journal", "journal", LOG]);
+        assert_eq!(moved("removed-4"), "removed-4", "a daemon has run since");
+        make(&["removed-5/journal", "postgresql", LOG]);
+        assert_eq!(moved("removed-6"), "removed-5", "the last of several");
+    }
+}

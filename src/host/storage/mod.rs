@@ -1,0 +1,7 @@
+//! Durable state of a node: the Raft log and the flow journal, both stored in sled.
+pub mod decommission;
+pub mod durable;
+pub mod journal;
+pub mod load;
+pub mod offline_dump;
+pub mod raft_log;

@@ -1,0 +1,83 @@
+//! The dump of a stopped node: read from its state directory, without changing it.
+use serde_json::{Value, json};
+
+use super::journal::Journal;
+use super::load::restored;
+use super::raft_log::SledLog;
+use crate::os::clock;
+use surus_pure::config::{Config, redact};
+use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Makes the dump of a stopped node from its state directory.
+///
+/// # Errors
+/// One sentence: the directory that cannot be read, and the reason.
+pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
+    let dir = &config.raft.data_dir;
+    let log_path = dir.join("log");
+    let loaded = SledLog::read_stopped(&log_path)
+        .context(format_args!("{} cannot be read", log_path.display()))?;
+    let log = restored(&loaded)?;
+    let cluster = last_state(&log)?;
+    let journal_path = dir.join("journal");
+    let machines = Journal::read_stopped(&journal_path)
+        .context(format_args!("{} cannot be read", journal_path.display()))?;
+    let machines: Vec<Value> = machines
+        .iter()
+        .map(|(flow, records)| {
+            let rows: Vec<&Value> = records.iter().rev().take(50).rev().map(|r| &r.1).collect();
+            let last = rows.last().and_then(|r| r.get("to")).cloned().unwrap_or_default();
+            json!({"flow": flow, "state": last, "transitions": rows})
+        })
+        .collect();
+    Ok(json!({
+        "schema": 1,
+        "node": config.name,
+        "wall": clock::wall(),
+        "now_ms": clock::now(),
+        "verdict": {"running": false, "sentence": "the daemon is stopped; this is its state directory"},
+        "raft": {
+            "id": loaded.identity.as_ref().map(|i| i.raft_id),
+            "cluster_id": loaded.identity.as_ref().and_then(|i| i.cluster_id.clone()),
+            "term": log.hard_state.term,
+            "commit": log.hard_state.commit,
+            "first_index": log.first(),
+            "last_index": log.last().0,
+            "voters": log.conf_state.voters.to_vec(),
+            "learners": log.conf_state.learners.to_vec(),
+        },
+        "cluster": redact::redacted(&json!(cluster)),
+        "machines": redact::redacted(&machines),
+        "config": redact::redacted(config),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::raft_log::Identity;
+    use surus_pure::config::load;
+
+    /// They show what the daemon did last.
+    #[test]
+    fn a_stopped_node_is_shown_with_its_last_transitions() {
+        let place = tempfile::tempdir().expect("a directory");
+        let (mut log, _) = SledLog::open(&place.path().join("log")).expect("it opens");
+        log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
+        let mut journal = Journal::open(&place.path().join("journal")).expect("it opens");
+        for seq in 1..=53 {
+            journal.append("node", seq, &json!({ "to": seq })).expect("it writes");
+        }
+        drop((log, journal));
+        let text = format!(
+            "scope: s\nname: n\nraft: {{data_dir: '{}', self_addr: 'h:2'}}\nrestapi: {{listen: 'h:1'}}\n",
+            place.path().display()
+        );
+        let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("it is sound");
+        let dump = from_state_dir(&config).expect("it reads");
+        let node = &dump["machines"][0];
+        assert_eq!((&node["flow"], &node["state"]), (&json!("node"), &json!(53)));
+        assert_eq!(node["transitions"][0], json!({ "to": 4 }));
+    }
+}

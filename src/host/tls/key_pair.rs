@@ -1,0 +1,138 @@
+//! A certificate and its private key, as the keys `certfile`, `keyfile` and `keyfile_password` of a section name them.
+//!
+//! Absent on purpose: keys whose password protects them in a form before PBES2 (RFC 8018). The error has the command
+//! that converts them.
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use pkcs8::{EncryptedPrivateKeyInfoRef, Error, pkcs5};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
+use rustls::sign::CertifiedKey;
+
+use super::libpq::certificates;
+use surus_pure::config::Secret;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+const OLD_FORM: &str = "its password protects it in an old form; convert it \
+                        (openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out NEW)";
+
+/// Where the two are.
+pub struct Files<'a> {
+    /// The section, for errors: `restapi`, `ctl` or `raft.tls`.
+    pub section: &'a str,
+    /// The certificate, before those that have signed it.
+    pub certfile: &'a Path,
+    /// The key; it may be the same file.
+    pub keyfile: &'a Path,
+    /// Opens the key; `None`: it has no password.
+    pub password: Option<&'a Secret>,
+}
+
+impl Files<'_> {
+    /// # Errors
+    /// A file cannot be used; the sentence names it and its key in the configuration.
+    pub fn read(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Problem> {
+        let section = self.section;
+        // First, as an old form of it would spoil the reading of certificates in the same file.
+        let key = self.private_key()?;
+        let chain = certificates(&format!("{section}.certfile"), &self.certfile.to_string_lossy())?;
+        CertifiedKey::from_der(chain, key, provider).context(format_args!(
+            "{section}.certfile and {section}.keyfile do not belong together"
+        ))
+    }
+
+    /// # Errors
+    /// As [`Files::read`].
+    pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Problem> {
+        let (section, at) = (self.section, self.keyfile.display());
+        let name = if self.keyfile == self.certfile { "certfile" } else { "keyfile" };
+        let pem = std::fs::read(self.keyfile).context(format_args!("{section}.{name}: {at}"))?;
+        let text = String::from_utf8_lossy(&pem);
+        let key = match (PrivateKeyDer::from_pem_slice(&pem), encrypted(&text)) {
+            (Ok(key), _) => Ok(key),
+            (Err(_), Some(key)) => self.decrypted(&key),
+            (Err(_), None) if text.contains("Proc-Type: 4,ENCRYPTED") => Err(OLD_FORM.into()),
+            (Err(error), None) => Err(format!("{error}; it must hold a private key in PEM")),
+        };
+        key.map_err(|what| problem!("{section}.{name}: {at}: {what}"))
+    }
+
+    /// The key, or what is wrong with it.
+    fn decrypted(&self, key: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+        let Some(password) = self.password else {
+            let section = self.section;
+            return Err(format!("it has a password: give that as {section}.keyfile_password"));
+        };
+        let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| OLD_FORM)?;
+        match key.decrypt(password.0.as_bytes()) {
+            Ok(key) => Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()),
+            // The output for a wrong password may look whole, and be no key.
+            Err(Error::Asn1(_) | Error::EncryptedPrivateKey(pkcs5::Error::DecryptFailed)) => {
+                Err(format!("{}.keyfile_password is not its password", self.section))
+            }
+            Err(_) => Err(OLD_FORM.into()),
+        }
+    }
+}
+
+/// The first key in the form of PKCS #8 that has a password.
+fn encrypted(pem: &str) -> Option<Vec<u8>> {
+    let (_, rest) = pem.split_once("-----BEGIN ENCRYPTED PRIVATE KEY-----")?;
+    let (body, _) = rest.split_once("-----END")?;
+    let body: String = body.split_whitespace().collect();
+    BASE64_STANDARD.decode(body).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    fn openssl(place: &Path, words: &str) {
+        let mut command = Command::new("openssl");
+        let made = command.args(words.split(' ')).current_dir(place).output().expect("openssl");
+        assert!(made.status.success(), "{words}: {made:?}");
+    }
+
+    /// Spec: SEC-20.
+    #[test]
+    fn a_key_opens_with_its_password_alone() {
+        let place = tempfile::tempdir().expect("a directory");
+        let place = place.path();
+        let make = "req -new -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -subj /CN=rest";
+        openssl(place, &format!("{make} -passout pass:geheim -out cert -keyout req"));
+        let from = "-in req -passin pass:geheim -passout pass:geheim";
+        openssl(place, &format!("pkcs8 -topk8 -v2 aes-256-cbc {from} -out aes"));
+        openssl(place, &format!("pkcs8 -topk8 -v2 des3 -v2prf hmacWithSHA1 {from} -out sha1"));
+        openssl(place, &format!("pkcs8 -topk8 -v1 PBE-SHA1-3DES {from} -out pkcs12"));
+        openssl(place, &format!("pkey -traditional -aes128 {from} -out traditional"));
+        let read = |key: &str, password: Option<&str>| {
+            let password = password.map(|text| Secret(text.into()));
+            let files = Files {
+                section: "restapi",
+                certfile: &place.join("cert"),
+                keyfile: &place.join(key),
+                password: password.as_ref(),
+            };
+            files.read(&rustls::crypto::ring::default_provider()).map(drop)
+        };
+        for key in ["req", "aes", "sha1"] {
+            read(key, Some("geheim")).expect(key);
+            let wrong = read(key, Some("verraten")).expect_err("another password");
+            assert!(wrong.says("restapi.keyfile: ") && wrong.says(key), "{wrong}");
+            assert!(
+                wrong.says("keyfile_password is not its") && !wrong.says("verraten"),
+                "{wrong}"
+            );
+            let none = read(key, None).expect_err("no password");
+            assert!(none.says("give that as restapi.keyfile_password"), "{none}");
+        }
+        for key in ["pkcs12", "traditional"] {
+            let old = read(key, Some("geheim")).expect_err("an old form");
+            assert!(old.says("openssl pkcs8 -topk8") && !old.says("geheim"), "{old}");
+        }
+        assert!(read("cert", None).expect_err("no key").says("must hold a private key"));
+    }
+}

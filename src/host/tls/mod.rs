@@ -1,0 +1,3 @@
+//! Loads and verifies TLS certificates and keys.
+pub(crate) mod key_pair;
+pub mod libpq;
