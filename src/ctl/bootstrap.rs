@@ -18,8 +18,8 @@ use surus_host::postgres::provision::initdb::{
 use surus_pure::config::command_words;
 use surus_pure::config::redact::redacted_text;
 use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Postgresql};
-use surus_pure::postgres::recovery::restored;
-use surus_pure::postgres::settings::conf_settings;
+use surus_pure::postgres::guc::recovery::restored;
+use surus_pure::postgres::guc::settings::conf_settings;
 use surus_pure::problem::Problem;
 
 const MIB: u64 = 1 << 20;

@@ -11,9 +11,9 @@ use super::args::{Cluster, EditConfig};
 use super::client::{ACTION_WAIT, Client};
 use super::output::{line, sorted, yaml};
 use super::{Outcome, members, prompt};
-use surus_pure::cluster::merge::merge;
+use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::yaml_value;
-use surus_pure::patroni::dynamic::{in_one_spelling, warnings};
+use surus_pure::patroni::admin::config::{in_one_spelling, warnings};
 use surus_pure::problem::ResultExt;
 
 pub fn show(client: &Client, task: &Cluster) -> Outcome {

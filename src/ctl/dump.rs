@@ -11,7 +11,7 @@ use super::{Outcome, Stop, output};
 use surus_host::storage::offline_dump::from_state_dir;
 use surus_pure::dump::SCHEMA;
 use surus_pure::dump::text::text;
-use surus_pure::patroni::json::dumps;
+use surus_pure::patroni::format::python_json::dumps;
 
 /// Print everything a node knows
 #[derive(Parser, Debug)]

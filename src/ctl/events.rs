@@ -7,7 +7,7 @@ use super::client::{Client, parse};
 use super::output::{self, Column, Row, line};
 use super::{Outcome, members};
 use surus_pure::patroni::events::time;
-use surus_pure::patroni::quantity;
+use surus_pure::patroni::format::units;
 
 const COLUMNS: [Column; 6] = [
     Column::left("at").headed("Time"),
@@ -36,7 +36,7 @@ pub fn events(client: &Client, task: &Events) -> Outcome {
 
 /// The time that is so long ago.
 fn begin(since: &str, now: Timestamp) -> Outcome<Timestamp> {
-    let ago = quantity::milliseconds(since).filter(|ms| *ms >= 0).map(SignedDuration::from_millis);
+    let ago = units::milliseconds(since).filter(|ms| *ms >= 0).map(SignedDuration::from_millis);
     let begin = ago.and_then(|ago| now.checked_sub(ago).ok());
     begin.ok_or_else(|| format!("--since {since} is not a time such as 1h, 30min or 7d").into())
 }

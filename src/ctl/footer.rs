@@ -2,7 +2,7 @@
 use serde_json::Value;
 
 use super::progress::why_it_waits;
-use surus_pure::patroni::output::MARKS;
+use surus_pure::patroni::format::strip_output::MARKS;
 
 /// Lines below the table of members.
 pub fn footers(body: &Value) -> Vec<String> {

@@ -10,8 +10,8 @@ use surus_host::postgres::client::libpq_defaults::with_home_files;
 use surus_host::postgres::client::session::Session;
 use surus_pure::config::Secret;
 use surus_pure::postgres::conninfo::parse_conninfo;
-use surus_pure::postgres::hba_login::{Login, Way, refusal};
-use surus_pure::postgres::owned::is_from_local;
+use surus_pure::postgres::guc::managed::is_from_local;
+use surus_pure::postgres::hba::login::{Login, Way, refusal};
 use surus_pure::problem::{Problem, ResultExt};
 
 const SERVER: &str = "SELECT json_build_object(

@@ -4,7 +4,7 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp, Zoned};
 
 use super::{Outcome, prompt};
-use surus_pure::patroni::schedule::{isoformat, read};
+use surus_pure::patroni::admin::schedule::{isoformat, read};
 
 /// The given time as ISO 8601 with an offset, asked for when it is missing; `None` is now.
 pub fn given_or_asked(given: Option<&str>, action: &str, force: bool) -> Outcome<Option<String>> {

@@ -7,7 +7,7 @@ use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, Table
 use serde_json::{Map, Value};
 
 use super::args::Format;
-use surus_pure::patroni::json;
+use surus_pure::patroni::format::python_json;
 
 /// One column: its key in the rows, its heading in a drawn table, and its side.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +75,7 @@ pub fn render(format: Format, title: Option<&str>, columns: &[Column], rows: &[R
     match format {
         Format::Pretty => pretty(title, columns, rows),
         Format::Tsv => tsv(columns, rows),
-        Format::Json => json::dumps(&objects(title.is_some(), columns, rows)),
+        Format::Json => python_json::dumps(&objects(title.is_some(), columns, rows)),
         Format::Yaml => yaml(&objects(title.is_some(), columns, rows)),
     }
 }

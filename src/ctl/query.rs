@@ -15,7 +15,7 @@ use super::{Outcome, list};
 use login::Login;
 use surus_host::postgres::client::error::sqlstate;
 use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
-use surus_pure::config::scalar::python_text;
+use surus_pure::config::value::scalar::python_text;
 use surus_pure::problem::Problem;
 
 /// Name of the session, as patronictl's.

@@ -95,7 +95,7 @@ fn conditions(task: &Restart, at: Option<&str>) -> Outcome<Value> {
         }
     };
     if !version.is_empty() {
-        if surus_pure::patroni::restart::version(&version).is_none() {
+        if surus_pure::patroni::admin::restart::version(&version).is_none() {
             return Err(format!("PostgreSQL version {version} is not like 15.4 or 9.6.2").into());
         }
         body["postgres_version"] = version.into();

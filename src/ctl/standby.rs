@@ -14,7 +14,7 @@ use super::members::{self, Member};
 use super::output::line;
 use super::{Outcome, Stop, prompt};
 use surus_pure::flow::node::State;
-use surus_pure::patroni::quantity;
+use surus_pure::patroni::format::units;
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -90,7 +90,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
 
 /// Parses a duration: `90`, `90s` or `2min`.
 fn duration(text: &str) -> Outcome<Duration> {
-    let ms = quantity::milliseconds(text).and_then(|ms| u64::try_from(ms).ok());
+    let ms = units::milliseconds(text).and_then(|ms| u64::try_from(ms).ok());
     let ms = ms.ok_or_else(|| format!("--timeout {text} is not a time such as 60 or 2min"))?;
     Ok(Duration::from_millis(ms))
 }

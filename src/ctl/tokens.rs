@@ -9,10 +9,10 @@ use super::args::{Format, JoinRole, NewToken, Token, TokenTask};
 use super::client::{Client, parse};
 use super::output::{self, Column, Row, line};
 use surus_host::peer::OwnKeys;
-use surus_pure::cluster::tokens::TokenRole;
+use surus_pure::cluster::membership::tokens::TokenRole;
 use surus_pure::config::JoinToken;
-use surus_pure::patroni::quantity;
-use surus_pure::patroni::tokens::Issuers;
+use surus_pure::patroni::auth::tokens::Issuers;
+use surus_pure::patroni::format::units;
 use surus_pure::problem::ResultExt;
 
 const COLUMNS: [Column; 5] = [
@@ -49,7 +49,7 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
 
 /// A new token, with what the members say of it.
 pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)> {
-    let ttl_ms = quantity::milliseconds(&wanted.ttl).and_then(|ms| u64::try_from(ms).ok());
+    let ttl_ms = units::milliseconds(&wanted.ttl).and_then(|ms| u64::try_from(ms).ok());
     let ttl_ms = ttl_ms.filter(|ms| *ms >= 1000);
     let ttl_ms = ttl_ms.ok_or("--ttl is a number of seconds, or one with a unit: 30min, 1h, 7d")?;
     let mut secret = [0; 16];
@@ -75,7 +75,7 @@ pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)
 fn list(client: &Client, format: Format) -> Outcome {
     let body = client.any("/tokens").and_then(parse)?;
     if format == Format::Json {
-        line(&surus_pure::patroni::json::dumps(&body));
+        line(&surus_pure::patroni::format::python_json::dumps(&body));
         return Ok(());
     }
     let rows: Vec<Row> = body["tokens"].as_array().into_iter().flatten().map(row).collect();

@@ -18,9 +18,10 @@ use serde_json::Value;
 use super::os::account::Account;
 use super::os::environment::is_private_variable;
 use permissions::{exposed_secret, exposure};
-use surus_pure::config::faults::Place;
+use surus_pure::config::parse::diagnostics::Place;
+use surus_pure::config::value::password_file;
 use surus_pure::config::{
-    self, Config, Fault, Reading, named_password_files, password_file, read_for_client, read_parts,
+    self, Config, Fault, Reading, named_password_files, read_for_client, read_parts,
 };
 
 pub use bin_dir::find_bin_dir;

@@ -16,7 +16,7 @@ use super::rest::auth::access;
 pub use super::rest::fuzz::rest_listener;
 use super::rest::routes::read;
 use surus_pure::config::HostPort;
-use surus_pure::postgres::recovery;
+use surus_pure::postgres::guc::recovery;
 
 pub use consensus::{consensus_inputs, stored_log};
 

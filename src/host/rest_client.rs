@@ -32,7 +32,8 @@ use self::tcp::Tcp;
 use self::tls::Encrypting;
 use super::rest::server::unix_socket;
 use surus_pure::config::Config;
-use surus_pure::patroni::{basic_auth, json, rights};
+use surus_pure::patroni::auth::{basic, roles};
+use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use self::endpoints::{base, configured_doors, own_doors};
@@ -102,7 +103,7 @@ impl Client {
         let credentials = config.as_ref().and_then(|config| {
             config.ctl.authentication.as_ref().or(config.restapi.authentication.as_ref())
         });
-        let authorization = credentials.map(basic_auth::header);
+        let authorization = credentials.map(basic::header);
         let tls = config.as_ref().map(|config| config.ctl.tls.clone()).unwrap_or_default();
         let own = config.as_ref().and_then(|config| config.restapi.tls.as_ref());
         let own = own.map(|tls| tls.certfile.clone());
@@ -163,7 +164,7 @@ impl Client {
         version: Option<&str>,
         wait: Duration,
     ) -> Result<Response, Problem> {
-        let text = body.map(json::dumps).unwrap_or_default();
+        let text = body.map(python_json::dumps).unwrap_or_default();
         let (base, with_login) = self.way(method, base, path);
         let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
         if let Some(value) = self.authorization.as_ref().filter(|_| with_login) {
@@ -236,7 +237,7 @@ impl Client {
 /// is known yet.
 fn depends_on_login(method: &str, path: &str) -> bool {
     let first = path.trim_start_matches('/').split(['/', '?']).next().unwrap_or_default();
-    rights::depends_on_login(method, first)
+    roles::depends_on_login(method, first)
 }
 
 /// True where something listens at this address, whatever it answers.

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Millis;
-use super::cluster::command::Command;
-use super::postgres::lsn::Lsn;
+use super::cluster::state::command::Command;
+use super::postgres::wal::lsn::Lsn;
 
 mod flow_input;
 mod report;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use super::consumer::Consumer;
 use super::wal::Wal;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::command::Outcome;
+use surus_pure::cluster::state::command::Outcome;
 use surus_pure::problem::Problem;
 
 /// A commit that was acknowledged to a client.

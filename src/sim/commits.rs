@@ -8,7 +8,7 @@ use super::event::{Event, HostEvent};
 use super::host::Host;
 use super::postgres::{Sender, Server};
 use super::world::{World, newest};
-use surus_pure::postgres::sync_names;
+use surus_pure::postgres::guc::sync_standby_names;
 
 /// The time after which a flush that waits for a stuck disk is tried again, in ms.
 const STUCK_MS: u64 = 50;
@@ -141,7 +141,7 @@ fn may_end_waiting(server: &Server) -> bool {
 /// Records that enough synchronous standbys have flushed; `None` when commits wait for none.
 fn flushed_by_standbys(hosts: &[Host], primary: &Host) -> Option<usize> {
     let server = primary.postgres.server.as_ref().filter(|server| server.waits)?;
-    let named = sync_names::read(&primary.postgres.cluster()?.synchronous_standby_names);
+    let named = sync_standby_names::read(&primary.postgres.cluster()?.synchronous_standby_names);
     // None is named any more, and the checkpointer has not read that yet.
     let Some((number, names)) = named else { return Some(0) };
     let of = |name: &String| {

@@ -5,7 +5,7 @@ use super::basis::Rest;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::readiness::CandidateWait;
+use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::consensus::Consensus;
@@ -15,7 +15,7 @@ use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::operation::{Operation, Report};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 use surus_pure::shared::Shared;
 

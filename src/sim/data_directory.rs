@@ -1,8 +1,8 @@
 //! The content of a data directory: a cluster with its WAL.
 use super::slots::Slots;
 use super::wal::Wal;
-use surus_pure::postgres::history::{Left, Lineage};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::{Left, Lineage};
 
 /// A complete data directory.
 #[derive(Clone, Debug, PartialEq)]

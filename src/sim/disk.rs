@@ -12,9 +12,9 @@ use serde_json::Value;
 
 use super::slots::Notes;
 use surus_pure::cluster::state::ClusterState;
-use surus_pure::consensus::founding::FoundingRecord;
-use surus_pure::consensus::group::LogWrite;
-use surus_pure::consensus::log::MemoryLog;
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::raft::group::LogWrite;
+use surus_pure::consensus::raft::log::MemoryLog;
 use surus_pure::machine::any::{AnyJournal, JournalEntry};
 
 /// The durable part of the Raft log.

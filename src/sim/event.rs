@@ -3,7 +3,7 @@
 //! An event for a daemon carries the daemon's *life*: messages, timers and results that were meant for
 //! an earlier process are void. An event on a host waits while the whole host is suspended.
 use super::fault::Fault;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::consensus::io::Input;
 
 /// One thing that happens, and where.

@@ -7,14 +7,14 @@ use super::remote_site::RemoteSite;
 use super::wal::lsn_of;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus_pure::cluster::facts::{Facts, RemoteFacts};
-use surus_pure::cluster::promotion::{hangs_since, has_declined};
+use surus_pure::cluster::failover::promotion_progress::{hangs_since, has_declined};
 use surus_pure::cluster::slots::logical::wanted;
-use surus_pure::cluster::sql_facts::{SqlFacts, Walsender};
 use surus_pure::cluster::state::Purpose;
 use surus_pure::node::status;
+use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::postgres::state::{PgState, Role};
-use surus_pure::postgres::sync_names;
 
 /// The longest silence of a standby that is still streaming on its primary's books, in ms.
 const SENDER_MS: Millis = 2500;
@@ -136,7 +136,7 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
     let (Some(server), Some(cluster)) = (&postgres.server, postgres.cluster()) else {
         return Vec::new();
     };
-    let wanted = sync_names::read(&cluster.synchronous_standby_names);
+    let wanted = sync_standby_names::read(&cluster.synchronous_standby_names);
     let fresh = server
         .senders
         .iter()

@@ -8,7 +8,7 @@ use super::world::World;
 use super::{consensus, facts};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Occurrence;

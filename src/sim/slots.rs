@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 
 use super::wal::{RECORD_BYTES, lsn_of};
+use surus_pure::cluster::facts::sql;
 use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::logical::Known;
-use surus_pure::cluster::sql_facts;
 use surus_pure::config::Decoding;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A physical slot.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -46,9 +46,9 @@ impl LogicalSlot {
         3 + self.confirmed as u32
     }
 
-    fn row(&self, name: &str) -> sql_facts::Slot {
+    fn row(&self, name: &str) -> sql::Slot {
         let at = lsn_of(self.confirmed);
-        sql_facts::Slot {
+        sql::Slot {
             name: name.to_owned(),
             restart_lsn: at,
             database: self.of.database.clone(),
@@ -87,8 +87,8 @@ impl Slots {
     }
 
     /// `pg_replication_slots`.
-    pub fn rows(&self) -> Vec<sql_facts::Slot> {
-        let row = |(name, slot): (&String, &Slot)| sql_facts::Slot {
+    pub fn rows(&self) -> Vec<sql::Slot> {
+        let row = |(name, slot): (&String, &Slot)| sql::Slot {
             name: name.clone(),
             physical: true,
             active: slot.active,

@@ -14,8 +14,8 @@ use super::wal::lsn_of;
 use super::world::World;
 use surus_pure::cluster::Millis;
 use surus_pure::node::slots::Node;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The time for which the client of the permanent slots reads, and then is away, in ms.
 const READS_MS: Millis = 15_000;

@@ -2,8 +2,8 @@
 //!
 //! Every record carries a fingerprint of everything before it, so that "is a prefix of" is one
 //! comparison, and a commit that was lost or brought back from the dead is seen.
-use surus_pure::postgres::history::Switch;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// Bytes that one record takes in the WAL.
 pub const RECORD_BYTES: u64 = 96;

@@ -19,7 +19,7 @@ use surus_host::storage::journal::Journal;
 use surus_host::storage::load::{founding_record_of, restored};
 use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
 use surus_pure::cluster::RaftId;
-use surus_pure::consensus::quorum_loss::{Recovery, recover};
+use surus_pure::consensus::recovery::quorum_loss::{Recovery, recover};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name of the journal that holds the audit entry.

@@ -25,8 +25,8 @@ use surus_host::storage::load::{founding_record_of, restored};
 use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
 use surus_pure::config::redact::redacted;
 use surus_pure::config::{Config, Postgresql};
-use surus_pure::consensus::quorum_loss::last_state;
-use surus_pure::consensus::saved::{Restoration, Saved, SnapshotKey};
+use surus_pure::consensus::recovery::quorum_loss::last_state;
+use surus_pure::consensus::recovery::snapshot_file::{Restoration, Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Longest snapshot that is read, in bytes.

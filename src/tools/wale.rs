@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use surus_pure::postgres::wal_e::{self, Backup, Fault, Limits};
+use surus_pure::postgres::wal::wal_e::{self, Backup, Fault, Limits};
 use surus_pure::problem::{Problem, ResultExt};
 
 const TRY_AGAIN: i32 = 1;

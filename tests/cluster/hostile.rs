@@ -15,7 +15,7 @@ use serde_json::json;
 use surus::host::os::account::Account;
 use surus::host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, OwnKeys, Peers};
 use surus::host::storage::raft_log::{Loaded, SledLog};
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::config::HostPort;
 use surus::pure::consensus::io::Proposal;
 use surus::pure::consensus::message::{Named, PeerMessage};

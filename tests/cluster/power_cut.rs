@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use surus::pure::postgres::control;
+use surus::pure::postgres::format::controldata;
 use surus::pure::random;
 
 use super::cluster::{Cluster, Spec, bin_dir, wait_until};
@@ -230,7 +230,7 @@ fn creation_is_cut(record: &str, is_whole: bool) {
 fn identifier_on_disk(node: &Node) -> Option<String> {
     let mut command = Command::new(bin_dir()?.join("pg_controldata"));
     let output = command.env("LC_ALL", "C").arg(node.data()).output().ok()?;
-    let control = control::parse(&String::from_utf8_lossy(&output.stdout));
+    let control = controldata::parse(&String::from_utf8_lossy(&output.stdout));
     control.ok().map(|control| control.system_identifier)
 }
 

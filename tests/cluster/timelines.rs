@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use surus::pure::postgres::history;
+use surus::pure::postgres::wal::timeline_history;
 
 use super::adopt::settle_in;
 use super::cluster::{Cluster, Spec, wait_until};
@@ -59,7 +59,7 @@ fn later_than(cluster: &Cluster, before: u32) -> u32 {
 
     let file = cluster.nodes[leader].data().join(format!("pg_wal/{now:08X}.history"));
     let text = fs::read_to_string(file).expect("PostgreSQL has written it");
-    let way = history::parse(&text).expect("it is whole");
+    let way = timeline_history::parse(&text).expect("it is whole");
     assert!(way.iter().any(|left| left.timeline == before), "{text}");
     // The first one was left before the cluster was adopted.
     let led = &way[1..];

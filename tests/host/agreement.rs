@@ -14,7 +14,7 @@ use surus::host::node::health::monitor;
 use surus::host::operations::propose::propose;
 use surus::host::os::clock;
 use surus::host::peer::{Access, Hello, Key, Peers};
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::view::View;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

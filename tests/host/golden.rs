@@ -12,8 +12,8 @@ use surus::host::storage::journal::Journal;
 use surus::host::storage::load::restored;
 use surus::host::storage::raft_log::SledLog;
 use surus::pure::cluster::state::ClusterState;
-use surus::pure::consensus::quorum_loss::last_state;
-use surus::pure::consensus::saved::Saved;
+use surus::pure::consensus::recovery::quorum_loss::last_state;
+use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::sim::scenario::Scenario;
 use tempfile::TempDir;
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
 use surus::host::storage::raft_log::PrivateKey;
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::state::{ClusterState, Member};
 use tokio::time::{sleep, timeout};
 

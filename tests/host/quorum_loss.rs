@@ -11,11 +11,11 @@ use serde_json::json;
 use surus::host::storage::journal::Journal;
 use surus::host::storage::load::restored;
 use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
-use surus::pure::cluster::command::Command as Change;
+use surus::pure::cluster::state::command::Command as Change;
 use surus::pure::cluster::state::{ClusterState, Initialize, Member, Sync};
-use surus::pure::consensus::founding::FoundingRecord;
 use surus::pure::consensus::io::Proposal;
-use surus::pure::consensus::saved::Saved;
+use surus::pure::consensus::membership::founding::FoundingRecord;
+use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::tools::quorum_loss::{MACHINE, prepare};
 
 use crate::recover::configure;

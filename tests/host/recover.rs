@@ -10,9 +10,9 @@ use protobuf::Message as _;
 use raft::eraftpb::Entry;
 use serde_json::json;
 use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::state::{ClusterState, Initialize, Member};
-use surus::pure::consensus::saved::{Saved, Voucher};
+use surus::pure::consensus::recovery::snapshot_file::{Saved, Voucher};
 use surus::tools::quorum_loss::{Prepared, prepare};
 
 /// The log of the node 7, which had begun its cluster with a snapshot; one entry stands behind that.

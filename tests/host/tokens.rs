@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use surus::host::os::clock;
 use surus::host::peer::{Access, Frame, Hello, OwnKeys, PeerEvent, Peers};
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
 use surus::pure::cluster::state::ClusterState;
-use surus::pure::cluster::tokens::{IssuedToken, TokenRole};
 use surus::pure::config::JoinToken;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;

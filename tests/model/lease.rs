@@ -12,7 +12,7 @@ use std::sync::Arc;
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use surus::pure::cluster::Millis;
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus::pure::config::Dynamic;
 use surus::pure::consensus::context::{Context, Role, Settings};

@@ -3,8 +3,8 @@ use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 
-use surus::pure::cluster::command::{Command, Outcome};
 use surus::pure::cluster::state::ClusterState;
+use surus::pure::cluster::state::command::{Command, Outcome};
 
 /// States are shared among all histories that have the same entries: cheap to keep and to compare.
 #[derive(Clone, Debug)]

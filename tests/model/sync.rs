@@ -13,22 +13,22 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use surus::pure::cluster::command::{Command, Outcome};
-use surus::pure::cluster::eligibility::{Candidate, Election, eligible};
 use surus::pure::cluster::facts::Facts;
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::failover::eligibility::{Candidate, Election, eligible};
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::state::command::{Command, Outcome};
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
 use surus::pure::cluster::sync::{STRICT_PLACEHOLDER, SyncStep};
 use surus::pure::config::{Dynamic, PostgresSettings};
 use surus::pure::consensus::context::{Context, Role, Settings};
-use surus::pure::consensus::gossip::Gossip;
 use surus::pure::consensus::io::Outbox;
+use surus::pure::consensus::peers::gossip::Gossip;
 use surus::pure::flow::node::{Event, Node};
 use surus::pure::machine::{Input, Machine, Record};
 use surus::pure::node::situation::{OperatorRequests, Situation, Sources};
 use surus::pure::operation::Report;
-use surus::pure::postgres::lsn::Lsn;
-use surus::pure::postgres::sync_names;
+use surus::pure::postgres::guc::sync_standby_names;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use self::world::{
     ACTIONS, Action, CLUSTER, Fault, Look, NAMES, Standby, Walked, Work, World, standby_facts,
@@ -344,7 +344,7 @@ fn node_in(state: &str, sync_settled: bool, publishes: Option<Option<Sync>>) -> 
 
 /// PostgreSQL acknowledges what its standbys have flushed, or everything where none is waited for.
 fn acknowledge(world: &mut World) {
-    let flushed = match (world.waits, sync_names::read(&world.names)) {
+    let flushed = match (world.waits, sync_standby_names::read(&world.names)) {
         (false, _) => world.wal,
         (true, None) => 0,
         (true, Some((number, names))) => {

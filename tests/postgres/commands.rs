@@ -9,13 +9,13 @@ use surus::host::node::slots::logical;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::postmaster::stop::StoppedBy;
 use surus::host::rest::handle::Request;
-use surus::pure::cluster::command::Command;
 use surus::pure::cluster::slots::logical::Known;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::config::Dynamic;
 use surus::pure::flow::node::State;
 use surus::pure::operation::{Operation, Report, StartAs, StopMode};
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::PgState;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::contract::Site;
 use crate::operations::Real;

@@ -8,11 +8,11 @@ use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::provision::basebackup::Remote;
 use surus::host::postgres::replication::status::Monitor;
 use surus::pure::cluster::facts::DataDirectory;
+use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::cluster::slots::Step;
-use surus::pure::cluster::sql_facts::SqlFacts;
 use surus::pure::config::Decoding;
 use surus::pure::operation::StopMode;
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::disk::{run, text};
 use crate::namespaces::or_skipped;

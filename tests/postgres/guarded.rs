@@ -14,7 +14,7 @@ use surus::host::node::watchdog::open_watchdog;
 use surus::host::operations::promote::restart;
 use surus::host::operations::{execute, guard};
 use surus::host::os::clock;
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::consensus::io::Input;
 use surus::pure::operation::{Operation, Source, StopMode};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use surus::host::node::config_files;
 use surus::host::operations::execute;
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::flow::node::Node;
 use surus::pure::machine::Machine;
 use surus::pure::operation::{Operation, StopMode};

@@ -12,7 +12,7 @@ use surus::host::node::{NodeContext, ha_loop};
 use surus::host::operations::guard;
 use surus::host::postgres::Server;
 use surus::host::rest::handle::Request;
-use surus::pure::cluster::command::{Command, Outcome};
+use surus::pure::cluster::state::command::{Command, Outcome};
 use surus::pure::flow::node::State;
 use surus::pure::operation::Report;
 use surus::pure::problem::Problem;

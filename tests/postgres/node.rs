@@ -15,7 +15,7 @@ use surus::host::operations::guard;
 use surus::host::postgres::Server;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::process::callback::{Action, Call};
-use surus::pure::cluster::sql_facts::SqlFailure;
+use surus::pure::cluster::facts::sql::SqlFailure;
 use surus::pure::config::Dynamic;
 use surus::pure::operation::{Operation, StopMode, WipePermission};
 use surus::pure::postgres::state::{PgState, Role};

@@ -15,9 +15,9 @@ use surus::host::postgres::provision::progress::News;
 use surus::host::postgres::replication::roles::{Role, RoleKind};
 use surus::host::postgres::replication::status::Monitor;
 use surus::host::postgres::{Connection, Server};
-use surus::pure::cluster::sql_facts::SqlFacts;
+use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::config::Secret;
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::ports::free_ports;
 

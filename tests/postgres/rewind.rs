@@ -7,8 +7,8 @@ use surus::host::postgres::Server;
 use surus::host::postgres::postmaster::start::Ready;
 use surus::host::postgres::provision::basebackup::Remote;
 use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::loss::parted;
-use surus::pure::cluster::sql_facts::SqlFacts;
+use surus::pure::cluster::facts::sql::SqlFacts;
+use surus::pure::cluster::failover::data_loss::parted;
 use surus::pure::operation::{Operation, Report, Source, StopMode};
 
 use crate::contract::Site;

@@ -1,7 +1,7 @@
 //! Surus's judgement of pg_hba.conf is a real server's.
 use surus::host::postgres::client::session::Session;
+use surus::pure::postgres::hba::login::{Login, Way, refusal};
 use surus::pure::postgres::hba::unreadable;
-use surus::pure::postgres::hba_login::{Login, Way, refusal};
 
 use super::place::*;
 

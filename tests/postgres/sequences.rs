@@ -7,7 +7,7 @@ use surus::host::node::health::monitor;
 use surus::host::postgres::Server;
 use surus::host::postgres::datadir::inspect::STARTED;
 use surus::host::postgres::replication::roles::{Role, RoleKind};
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::config::Secret;
 use surus::pure::operation::{Operation, Report, Source, StartAs, StopMode};
 use surus::pure::postgres::wal;

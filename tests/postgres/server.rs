@@ -13,7 +13,7 @@ use surus::host::postgres::provision::progress::News;
 use surus::host::postgres::recovery::timelines::Archiving;
 use surus::host::postgres::replication::status::Monitor;
 use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::sql_facts::SqlFacts;
+use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::operation::StopMode;
 
 use crate::place::*;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use surus::host::node::config_files;
 use surus::host::node::diagnostics::host;
 use surus::pure::operation::StopMode;
-use surus::pure::postgres::recovery::setting_in;
+use surus::pure::postgres::guc::recovery::setting_in;
 
 use crate::operations::Real;
 use crate::place::Place;

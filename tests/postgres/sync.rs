@@ -8,7 +8,7 @@ use surus::host::node::config_files;
 use surus::host::postgres::Server;
 use surus::host::postgres::client::session::Session;
 use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus::pure::operation::{Operation, StopMode};
 use surus::pure::postgres::state::Role;

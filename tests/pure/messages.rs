@@ -1,5 +1,5 @@
 //! Messages between nodes, and which nodes may send them.
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::state::Member;
 use surus::pure::consensus::message::{Genesis, Named, PeerMessage};
 

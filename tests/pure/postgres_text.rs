@@ -10,9 +10,11 @@ use surus::host::config::bin_dir::program_version;
 use surus::host::config::{check_host, check_ports, find_bin_dir, load_file};
 use surus::pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};
 use surus::pure::postgres::conninfo::user_conninfo;
-use surus::pure::postgres::recovery::{Upstream, standby_parameters};
-use surus::pure::postgres::settings::{Parameters, Server, command_line, conf_text, parameters};
-use surus::pure::postgres::sync_names::{any_names, first_names};
+use surus::pure::postgres::guc::recovery::{Upstream, standby_parameters};
+use surus::pure::postgres::guc::settings::{
+    Parameters, Server, command_line, conf_text, parameters,
+};
+use surus::pure::postgres::guc::sync_standby_names::{any_names, first_names};
 use surus::pure::postgres::version::Version;
 use tempfile::TempDir;
 

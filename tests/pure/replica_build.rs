@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use serde_json::json;
+use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus::pure::cluster::facts::{BuildProgress, Facts};
-use surus::pure::cluster::sql_facts::{SqlFacts, Walsender};
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus::pure::config::{Dynamic, Tags};
 use surus::pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
@@ -19,8 +19,8 @@ use surus::pure::operation::{
     Method, Offer, OfferKind, Operation, ReinitOptions, Remote, Report, Source, StartAs,
     StartFault, WipePermission,
 };
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::PgState;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 struct Nowhere;
 

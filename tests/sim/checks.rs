@@ -1,6 +1,6 @@
 //! Invariants of the simulator that no story breaks: each tells what a fault of the code would do.
 use surus::pure::operation::{Operation, StopMode};
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::postgres::wal::lsn::Lsn;
 use surus::sim::check::{hand_over, next_leader};
 use surus::sim::fault::Fault;
 use surus::sim::settings::{Mode, Settings};

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use surus::pure::cluster::command::{Command, Outcome};
+use surus::pure::cluster::state::command::{Command, Outcome};
 use surus::pure::consensus::io::Input;
 use surus::pure::problem::Problem;
 use surus::sim::consensus::feed;

@@ -1,5 +1,5 @@
 //! Single stories, told to the simulator: what happens, and what must come of it.
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus::pure::operation::{Operation, StopMode};
 use surus::sim::check::{hand_over, left_alone};

@@ -1,6 +1,6 @@
 //! What only size shows: a log that is compacted many times over, hundreds of timelines, many members.
 use serde_json::json;
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::state::command::Command;
 use surus::sim::consensus::propose;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::plan::Plan;

@@ -11,7 +11,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
 use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective, overlap};
-use surus_pure::postgres::settings::directories;
+use surus_pure::postgres::guc::settings::directories;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, ResultExt, problem};
 

@@ -15,7 +15,7 @@ use crate::config::directories::refuse_overlap;
 use crate::os::fs::is_not_data;
 use crate::os::listen;
 use crate::peer::{Flaw, Pki};
-use surus_pure::config::faults::Place;
+use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
 use surus_pure::problem::Problem;
 

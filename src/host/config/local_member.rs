@@ -10,7 +10,7 @@ use crate::postgres::client::libpq_defaults::with_home_files;
 use crate::postgres::process::pidfd::Held;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::state::Member;
-pub use surus_pure::config::own_logins::local_host;
+pub use surus_pure::config::hba_check::local_host;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::postgres::connection_security::refused_in_own_sessions;
 use surus_pure::problem::{Problem, ResultExt, problem};

@@ -9,8 +9,10 @@ use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Scope, Subject, Verdict};
 use surus_pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
-use surus_pure::postgres::entries::{Entry, Kind, ROLES, as_configured, of_rules, of_settings};
-use surus_pure::postgres::recovery::target_parameters;
+use surus_pure::postgres::guc::entries::{
+    Entry, Kind, ROLES, as_configured, of_rules, of_settings,
+};
+use surus_pure::postgres::guc::recovery::target_parameters;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, ResultExt};
 

@@ -8,9 +8,9 @@ use super::*;
 use crate::consensus::key_rotation::Rekey;
 use crate::peer::{OwnKeys, PeerEvent};
 use crate::storage::raft_log::{LogStore, PrivateKey};
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::{ClusterState, Member};
-use surus_pure::consensus::saved::Voucher;
+use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
 /// A disk that takes its time, and whether it has written.
 struct Slow(Arc<AtomicBool>);

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{Consensus, KEYS_WRITTEN};
 use crate::peer::{KEYS_MAX, OwnKeys};
 use crate::storage::raft_log::{LogWrite, PrivateKey};
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Draws another key; answered with it when it is on the disk. The log names it soon after.

@@ -2,7 +2,7 @@
 use tokio::sync::oneshot;
 
 use crate::storage::raft_log::PrivateKey;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::Problem;
 
 /// The next keys, and the caller that waits for them.

@@ -11,7 +11,7 @@ use crate::fatal::fence;
 use crate::os::clock;
 use crate::os::ticker::Ticker;
 use crate::peer::{Access, PeerEvent, Pki};
-use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
 use surus_pure::problem::Problem;
 

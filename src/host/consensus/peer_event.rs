@@ -8,7 +8,7 @@ use super::Consensus;
 use crate::daemon::panics::catch;
 use crate::peer::frame::{Frame, check_peer_message, check_raft_message};
 use crate::peer::{Hello, PeerEvent};
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{Greeting, PeerMessage};
 use surus_pure::problem::Problem;

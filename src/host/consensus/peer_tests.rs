@@ -13,11 +13,11 @@ use crate::peer::frame::check_raft_message;
 use crate::peer::{Access, PeerEvent, Pki};
 use crate::storage::raft_log::LogStore;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
 use surus_pure::consensus::io::Options;
-use surus_pure::consensus::log::MemoryLog;
 use surus_pure::consensus::message::PeerMessage;
+use surus_pure::consensus::raft::log::MemoryLog;
 
 /// A disk that keeps nothing.
 struct Nowhere;

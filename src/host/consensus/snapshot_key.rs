@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 
 use super::Consensus;
 use crate::peer::OwnKeys;
-use surus_pure::consensus::saved::SnapshotKey;
+use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 
 /// Draws a key for a snapshot. Without an answer there is none.
 #[derive(Message)]

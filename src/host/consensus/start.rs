@@ -23,8 +23,8 @@ use crate::storage::raft_log::{
 };
 use surus_pure::cluster::state::Member;
 use surus_pure::config::{Config, Dynamic, JoinToken};
-use surus_pure::consensus::founding::FoundingRecord;
 use surus_pure::consensus::io::Options;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::HeardOf;
 use surus_pure::problem::{Problem, ResultExt};
 use surus_pure::view::View;

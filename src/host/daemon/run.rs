@@ -197,7 +197,7 @@ mod tests {
     use crate::node::diagnostics::certificate_expiry::Warned;
     use crate::node::testing::MadeUp;
     use crate::postgres::process::callback::{Action, Call};
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     const ROLE: &str = "SURUS_TEST_PREPARED";
 

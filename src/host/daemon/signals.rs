@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::node::NodeContext;
 use crate::node::api::reload;
 use crate::os::systemd::{Notifier, watchdog_limit};
-use surus_pure::patroni::probe;
+use surus_pure::patroni::health::probe;
 
 /// Installed signal handlers. Signals that arrive before they are awaited are kept: an early reload
 /// must neither end the daemon nor be lost.

@@ -27,7 +27,7 @@ use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
 use surus_pure::cluster::RaftId;
 use surus_pure::config::Config;
-use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::{LocalView, View};
 

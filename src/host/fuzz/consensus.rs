@@ -12,11 +12,11 @@ use crate::storage::raft_log::Loaded;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::Member;
 use surus_pure::consensus::Consensus;
-use surus_pure::consensus::founding::FoundingRecord;
 use surus_pure::consensus::io::{Input, Options, Output};
-use surus_pure::consensus::log::MemoryLog;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{FoundingStatus, Genesis, Greeting, PeerMessage};
-use surus_pure::consensus::quorum_loss::recover;
+use surus_pure::consensus::raft::log::MemoryLog;
+use surus_pure::consensus::recovery::quorum_loss::recover;
 
 /// Choices from bytes; zero when they are used up.
 struct Choices<'a>(&'a [u8]);

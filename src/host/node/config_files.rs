@@ -21,11 +21,11 @@ use surus_pure::config::{
 use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::PrimaryConninfo;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::entries::{Kind, of_server};
-use surus_pure::postgres::recovery::{Upstream, setting_in, standby_parameters};
-use surus_pure::postgres::settings;
-use surus_pure::postgres::settings::{Parameters, command_line, conf_text, with_default};
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::guc::entries::{Kind, of_server};
+use surus_pure::postgres::guc::recovery::{Upstream, setting_in, standby_parameters};
+use surus_pure::postgres::guc::settings;
+use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_text, with_default};
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;

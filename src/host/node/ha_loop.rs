@@ -24,11 +24,11 @@ use crate::operations::guard;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::schedule::is_stale;
+use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
-use surus_pure::patroni::pause::second_primaries;
-use surus_pure::patroni::restart::{self, STARTED};
+use surus_pure::patroni::admin::pause::second_primaries;
+use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
 
 /// Pause before a scheduled restart that is due looks again for the facts about the server.

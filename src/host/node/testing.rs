@@ -30,13 +30,13 @@ use crate::rest::handle::Handle;
 use crate::storage::journal::Journal;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::{HistoryRow, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Dynamic, HostPort, load};
 use surus_pure::flow::node::Node;
 use surus_pure::machine::{Machine, Record};
 use surus_pure::operation::Source;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{Heard, LocalView, View};
 
 const FILE: &str = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n\

@@ -7,7 +7,7 @@ use crate::node::hooks::callbacks;
 use crate::node::state::context::NodeContext;
 use crate::os::clock;
 use surus_pure::chart::Name;
-use surus_pure::cluster::schedule::is_stale;
+use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::config::CreateMethod;
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::node::{Node, State};
@@ -152,7 +152,7 @@ fn tell_dropped(context: &NodeContext) {
 mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::{FailoverRequest, Pause};
     use surus_pure::postgres::state::Role;
 

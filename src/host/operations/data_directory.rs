@@ -10,7 +10,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::{CLEARING, STARTED};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::node::clearing::{Clearing, LEADER_MS_MAX, is_permitted_by};
+use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by};
 use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
 use surus_pure::problem::{Problem, problem};
 
@@ -188,7 +188,7 @@ mod tests {
 
     use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     /// The member n2 leads under the lease 3, and its PostgreSQL has given this answer.
     fn leads(node: &MadeUp, in_recovery: bool) {

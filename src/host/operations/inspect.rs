@@ -125,7 +125,7 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::os::procfs;
     use crate::postgres::testing::{Process, install};
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[actix::test]
     async fn a_look_tells_whether_a_server_runs_and_whose_it_is() {

@@ -16,11 +16,11 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::promotion::{Patience, Replay, has_led_before};
+use surus_pure::cluster::failover::promotion_progress::{Patience, Replay, has_led_before};
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::operation::Report;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
 /// Limit for a promotion, below that of the flow: one that stands still is given up long before.

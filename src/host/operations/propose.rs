@@ -7,12 +7,13 @@ use tokio::sync::oneshot;
 use crate::consensus::{GiveUpVote, Propose};
 use crate::node::NodeContext;
 use crate::os::clock;
-use surus_pure::cluster::command::{Command, Outcome};
-use surus_pure::cluster::readiness::{CandidateWait, Readiness};
-use surus_pure::cluster::{RaftId, received};
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
+use surus_pure::cluster::failover::wal_received;
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 const PROPOSE_MAX: Duration = Duration::from_millis(PROPOSE_MS_MAX);
@@ -63,10 +64,10 @@ pub async fn await_received(
     loop {
         let view = context.view();
         let heard = |id: &RaftId| view.facts.get(id).map(|heard| &*heard.facts);
-        if let Some(by) = received::receiver(&view.cluster, heard, member, (timeline, end)) {
+        if let Some(by) = wal_received::receiver(&view.cluster, heard, member, (timeline, end)) {
             return Ok(Report::Received { by: by.to_owned() });
         }
-        for id in received::awaited(&view.cluster, member) {
+        for id in wal_received::awaited(&view.cluster, member) {
             context.feed_consensus(Input::AskMember { id });
         }
         context.until_view_changes(STEP).await;
@@ -98,7 +99,7 @@ pub(crate) async fn await_ready(
                 return Err(problem);
             }
         }
-        for id in received::awaited(&view.cluster, member) {
+        for id in wal_received::awaited(&view.cluster, member) {
             context.feed_consensus(Input::AskMember { id });
         }
         if wait.is_first_round() {
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::HistoryRow;
 
     /// The leader hands over once its last record is elsewhere, too: `lsn` is where that begins.

@@ -7,10 +7,10 @@ use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::{Connection, Server};
 use surus_pure::operation::Report;
-use surus_pure::postgres::state::PgState;
-use surus_pure::postgres::target::{
+use surus_pure::postgres::guc::recovery_target::{
     PARAMETERS, RecoveryEnd, RecoveryProgress, last_switch, left_by_restores,
 };
+use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
 const STEP: Duration = Duration::from_millis(250);

@@ -23,7 +23,7 @@ use surus_pure::config::{CommandOption, HostPort, Postgresql, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{Report, Source, StartFault, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
-use surus_pure::postgres::control::Control;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};

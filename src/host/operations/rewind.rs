@@ -9,13 +9,13 @@ use crate::node::provision::free_space;
 use crate::node::standby::source;
 use crate::os::clock;
 use crate::postgres::Server;
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::facts::{Facts, Phase};
-use surus_pure::cluster::loss::{Found, Loss, parted};
-use surus_pure::cluster::remote::leader_lacks_timeline;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::failover::data_loss::{Found, Loss, parted};
+use surus_pure::cluster::standby::remote::leader_lacks_timeline;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::operation::{Report, Source};
-use surus_pure::postgres::history::{Divergence, Lineage, Switch};
+use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
 

@@ -18,11 +18,11 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::flow::node::State;
 use surus_pure::operation::{Report, StartAs, StopMode};
 use surus_pure::postgres::checkpoints::{REPEAT_MS_MAX, is_worth_another};
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::postgres::wal;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
 /// Time in which `pg_ctl stop` polls once more: twice its interval and a little.

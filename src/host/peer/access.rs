@@ -2,7 +2,7 @@
 //! keys and tokens.
 use std::net::IpAddr;
 
-use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::{Config, JoinToken, PeerAccess, Raft};
 use surus_pure::problem::{Problem, problem};
 

@@ -16,7 +16,7 @@ use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
 use crate::peer::frame::Frame;
-use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Shared parts that a connection needs besides its socket.

@@ -33,7 +33,7 @@ use super::identity::{Own, OwnKeys, Proof, Session, Shown};
 use super::pki::Certificate;
 use super::tls::Opened;
 use super::wire::{Reader, Wire, Writer, split};
-use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, problem};
 
 /// Limit for a whole handshake.

@@ -7,8 +7,8 @@ use serde_json::Value;
 use sha2::Sha256;
 
 use super::access::{Key, Keys};
-use surus_pure::consensus::quorum_loss::first_id;
-use surus_pure::consensus::saved::Voucher;
+use surus_pure::consensus::recovery::quorum_loss::first_id;
+use surus_pure::consensus::recovery::snapshot_file::Voucher;
 use surus_pure::problem::{Problem, problem};
 
 /// First word of every greeting.

@@ -18,10 +18,10 @@ use super::hello::{End, Hello};
 use super::pki::{Certificate, Pki};
 use super::tls;
 use crate::storage::raft_log::PrivateKey;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::JoinToken;
-use surus_pure::consensus::quorum_loss::first_id;
-use surus_pure::consensus::saved::{SnapshotKey, Voucher};
+use surus_pure::consensus::recovery::quorum_loss::first_id;
+use surus_pure::consensus::recovery::snapshot_file::{SnapshotKey, Voucher};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Keys of one node that are proved and looked at: they must fit into a greeting.

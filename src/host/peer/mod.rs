@@ -50,8 +50,8 @@ use self::identity::Own;
 use self::queue::Queue;
 use self::routes::{Routes, Target};
 use super::os::listen;
-use surus_pure::cluster::known_keys::KnownKeys;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::HostPort;
 use surus_pure::problem::Problem;
 

@@ -26,7 +26,7 @@ use super::hello::{End, Hello, clip};
 use super::wire::CERTIFICATE_BYTES_MAX;
 use crate::tls::key_pair::Files;
 use crate::tls::libpq::{certificates, ends_at, in_time};
-use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::{Config, RaftTls};
 use surus_pure::problem::{Problem, ResultExt, problem};
 

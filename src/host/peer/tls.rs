@@ -26,7 +26,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
 use crate::storage::raft_log::PrivateKey;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 
 /// Name of this protocol in a TLS handshake.
 const ALPN: &[u8] = b"surus/2";

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use surus_pure::config::{BinNames, Secret};
-use surus_pure::postgres::session_options::tool_options;
+use surus_pure::postgres::guc::session_options::tool_options;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::{Problem, problem};
 

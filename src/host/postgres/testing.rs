@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{Connection, Server};
 use crate::os::procfs::kill_family;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{HEAD_BYTES, file_name};
 
 /// The output of `pg_controldata`, but for the state of the cluster.

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::auth::audit::Asked;
 use super::reply::Reply;
-use surus_pure::cluster::nesting::{self, NESTING_MAX};
+use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
 
 /// Longest body in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use surus_pure::cluster::command::{Command, Outcome};
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic};
-use surus_pure::consensus::saved::SnapshotKey;
+use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 use surus_pure::doctor::HostFacts;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::failsafe::PromiseRequest;

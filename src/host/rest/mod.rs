@@ -28,7 +28,7 @@ use self::server::tls::Tls;
 use crate::os::{clock, listen};
 use crate::rest::handle::Handle;
 use surus_pure::config::{HostPort, RestRole};
-use surus_pure::patroni::rights;
+use surus_pure::patroni::auth::roles;
 use surus_pure::patroni::snapshot::Snapshot;
 
 /// Backlog of connections that are not accepted yet.
@@ -101,7 +101,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
         Method::GET => answer(request, handle, segment).await,
         // Balancers and monitors ask so, whatever the path.
         Method::HEAD | Method::OPTIONS => Reply::bare(answer(request, handle, segment).await.code),
-        ref method if rights::needed(method.as_str(), segment).is_some() => {
+        ref method if roles::needed(method.as_str(), segment).is_some() => {
             auth::audit::change(request, payload, handle).await
         }
         ref method => Reply::error(501, format!("Unsupported method ('{method}')")),
@@ -109,7 +109,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
 }
 
 async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
-    if rights::depends_on_login("GET", segment) {
+    if roles::depends_on_login("GET", segment) {
         return read_by_login(request, handle, segment).await;
     }
     if let Some(balancers) = Balancers::of(request) {
@@ -129,7 +129,7 @@ async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) ->
         },
         // With all its secrets: as a change of the configuration.
         "snapshot" => match auth::access::check_read(request, handle).await {
-            Ok(asker) => match rights::may(asker.role, "GET", segment) {
+            Ok(asker) => match roles::may(asker.role, "GET", segment) {
                 Ok(()) => routes::read::saved(handle).await,
                 Err(refusal) => refusal.into(),
             },
@@ -173,11 +173,11 @@ async fn changed(
     handle: &Handle,
     role: RestRole,
 ) -> Reply {
-    use surus_pure::patroni::switchover::Action;
+    use surus_pure::patroni::admin::switchover::Action;
     #[cfg(test)]
     crate::daemon::panics::tests::inject(request.path().as_bytes(), "change");
     let (body, segment) = (Body { request, payload }, segment(request.path()));
-    if let Err(answer) = rights::may(role, request.method().as_str(), segment) {
+    if let Err(answer) = roles::may(role, request.method().as_str(), segment) {
         return answer.into();
     }
     match (request.method().as_str(), segment) {

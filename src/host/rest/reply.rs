@@ -7,7 +7,7 @@ use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
 use surus_pure::config::RestApi;
-use surus_pure::patroni::json::dumps;
+use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::patroni::{Answer, PATRONI_VERSION};
 
 /// A reply before the configured headers are added.

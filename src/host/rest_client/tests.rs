@@ -50,7 +50,7 @@ fn a_password_leaves_this_host_over_tls_alone() {
         assert_eq!(way(method, far, path), (wants_login, wants_login), "{method} {path}");
         assert_eq!(way(method, here, path), (false, wants_login), "{method} {path}");
     }
-    for read in rights::READS_BY_LOGIN {
+    for read in roles::READS_BY_LOGIN {
         assert_eq!(way("GET", far, &format!("/{read}?x")), (true, true), "{read}");
     }
     let url = format!("{far}/patroni");

@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::raft_log::Loaded;
 use surus_pure::cluster::state::ClusterState;
-use surus_pure::consensus::founding::FoundingRecord;
-use surus_pure::consensus::log::MemoryLog;
-use surus_pure::consensus::message_filter::{PLACE_MAX, can_be};
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::raft::log::MemoryLog;
+use surus_pure::consensus::raft::message_filter::{PLACE_MAX, can_be};
 use surus_pure::problem::{Problem, problem};
 
 const WAY_OUT: &str = "start the version that wrote it; if it was damaged, raft.data_dir may be moved \

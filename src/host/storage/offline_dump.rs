@@ -6,7 +6,7 @@ use super::load::restored;
 use super::raft_log::SledLog;
 use crate::os::clock;
 use surus_pure::config::{Config, redact};
-use surus_pure::consensus::quorum_loss::last_state;
+use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Makes the dump of a stopped node from its state directory.

@@ -1,17 +1,19 @@
 //! A node's description of itself to the others: soft state, gossip, never a log entry.
 mod data_directory;
+pub mod poll_sequence;
+pub mod sql;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::last_leader::LastLeader;
-use super::sql_facts::{SqlFacts, SqlFailure};
+use super::failover::last_leader::LastLeader;
 use super::state::CopyId;
 use super::{Millis, RaftId};
 use crate::config::Tags;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
-use crate::postgres::target::RecoveryProgress;
+use crate::postgres::wal::lsn::Lsn;
+use sql::{SqlFacts, SqlFailure};
 
 pub use data_directory::DataDirectory;
 

@@ -1,20 +1,20 @@
 //! Replication slots: those that no member and no configuration claims hold WAL until the disk is
 //! full; those of a replica stand where the leader's stand, so that a member that is away while the
 //! leader changes goes on where it was.
-pub mod awaited;
+pub mod cascade;
 pub mod logical;
 pub mod replica;
 pub mod restarts;
 pub mod synchronization;
+pub mod synchronized;
 pub mod unusable;
-pub mod way;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Millis;
-use super::sql_facts::{Slot, SqlFacts};
+use super::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The change that a slot for another node needs here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

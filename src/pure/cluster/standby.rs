@@ -4,16 +4,19 @@
 //! would make two primaries. The cluster goes on following the remote that it followed, until the
 //! leader has seen that the remote accepts no writes any more, or the operator has ordered the
 //! promotion all the same. Then the leader puts that into the log, and only then is it promoted.
+pub mod handover;
+pub mod remote;
+
 use serde_json::{Value, json};
 
-use super::command::Outcome;
 use super::facts::RemoteFacts;
-use super::handover::Token;
-use super::remote::{RemoteRelation, standing};
-use super::sql_facts::SqlFacts;
+use super::facts::sql::SqlFacts;
+use super::state::command::Outcome;
 use super::state::{ClusterState, Order, Standby, Status};
 use crate::config::{Dynamic, StandbyCluster, SynchronousMode};
 use crate::problem::{Problem, problem};
+use handover::Token;
+use remote::{RemoteRelation, standing};
 
 /// The section of a configuration, if it makes a standby cluster.
 fn section(config: Option<&Value>) -> Option<&Value> {

@@ -5,18 +5,28 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RaftId;
-use super::events::Event;
-use super::handover::Token;
-use super::loss::Loss;
-use super::node_key::NodeKey;
-use super::phases::LeaderChange;
-use super::timelines::Timelines;
-use super::tokens::IssuedToken;
-use crate::postgres::lsn::Lsn;
+use super::failover::data_loss::Loss;
+use super::failover::phases::LeaderChange;
+use super::failover::timelines::Timelines;
+use super::membership::node_key::NodeKey;
+use super::membership::tokens::IssuedToken;
+use super::standby::handover::Token;
+use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
+use events::Event;
 
+pub mod apply;
+pub mod command;
+pub mod config_patch;
+pub(crate) mod digest;
+pub mod event_log;
+pub mod events;
+pub(crate) mod feature_level;
 mod leadership;
+pub(crate) mod legacy;
 mod member;
+pub mod nesting;
+pub(crate) mod size_limits;
 
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
 pub use member::{Kept, Member};

@@ -3,23 +3,23 @@
 //!
 //! The log is written *before* PostgreSQL stops waiting for a member (the member leaves the set of
 //! those that may lead first), and *after* PostgreSQL has begun to wait for a new one.
-mod able;
-mod former;
+mod candidates;
+mod former_leader;
 mod quorum;
-mod unheard;
+mod unreported;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::RaftId;
+use super::facts::sql::SqlFacts;
 use super::facts::{DataDirectory, Facts};
-use super::sql_facts::SqlFacts;
 use super::state::{ClusterState, CopyId, Sync};
 use crate::config::{Dynamic, SynchronousMode};
-use crate::postgres::sync_names::{self, first_names, waited_for};
-use able::{able, says_it_streams};
-pub(crate) use unheard::unheard;
+use crate::postgres::guc::sync_standby_names::{self, first_names, waited_for};
+use candidates::{able, says_it_streams};
+pub(crate) use unreported::unheard;
 
 /// A name that no standby has: with `synchronous_mode_strict` commits wait until a standby is
 /// there. For a moment it is also set before PostgreSQL waits for any standby, to see whether it
@@ -50,7 +50,7 @@ pub enum SyncStep {
 
 /// True when no standby that exists is waited for: the setting is empty, or names the placeholder.
 pub fn waits_for_nobody(setting: &str) -> bool {
-    sync_names::read(setting).is_none_or(|(_, names)| names == [STRICT_PLACEHOLDER])
+    sync_standby_names::read(setting).is_none_or(|(_, names)| names == [STRICT_PLACEHOLDER])
 }
 
 /// True when commits wait, and no standby that they wait for streams from here.
@@ -58,7 +58,7 @@ pub fn waits_in_vain(sql: &SqlFacts) -> bool {
     let streams = |name: &String| {
         sql.replication.iter().any(|row| row.application_name.eq_ignore_ascii_case(name))
     };
-    sync_names::read(&sql.synchronous_standby_names)
+    sync_standby_names::read(&sql.synchronous_standby_names)
         .is_some_and(|(_, names)| !names.iter().any(streams))
 }
 
@@ -74,7 +74,7 @@ pub fn commits_wait_for<'a>(
     let setting =
         leader.and_then(|facts| facts.sql.as_ref()).map(|sql| &*sql.synchronous_standby_names);
     let named = setting
-        .and_then(sync_names::read)
+        .and_then(sync_standby_names::read)
         .is_some_and(|(_, names)| names.iter().any(|n| n == name));
     named || sync.sync_standby.iter().any(|standby| standby == name)
 }
@@ -142,7 +142,7 @@ impl Look<'_> {
             // Commits wait for them to come back, and until then one of them may still lead.
             let may_lead = |name: &&String| self.is_counted(name) && !self.has_double(name);
             wanted = known.iter().filter(may_lead).cloned().collect();
-            let former = || former::next_step(self, |names| first_names(1, names));
+            let former = || former_leader::next_step(self, |names| first_names(1, names));
             if let Some(step) = wanted.is_empty().then(former).flatten() {
                 return Some(step);
             }

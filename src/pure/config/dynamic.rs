@@ -1,16 +1,25 @@
 //! The dynamic configuration: from the operator's text to the settings of the cluster.
 //!
 //! The text is never changed; a bad value falls back to its default with one sentence.
+pub(crate) mod command_settings;
+pub mod effective;
+pub mod ignore_slots;
+pub(crate) mod model;
+pub mod overridden;
+pub mod permanent_slots;
+pub mod slots_copy;
+
 use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::faults::{Fault, Report};
-use super::reader::Section;
-use super::scalar::setting_text;
-use super::tree::Node;
+use super::parse::diagnostics::{Fault, Report};
+use super::parse::reader::Section;
+use super::parse::tree::Node;
+use super::parse::unknown_keys;
+use super::section::postgresql_parse;
+use super::value::scalar::setting_text;
 use super::{Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
-use super::{ignored, permanent_slots, postgresql, slots_copy, unknown};
 use crate::postgres::slot::slot_name;
 
 const KEYS: &[&str] = &[
@@ -129,10 +138,10 @@ fn read(top: &Section) -> Dynamic {
         dead_voter_timeout_ms: seconds(top, &["dead_voter_timeout"], 0, 120),
         join_requires_token: top.flag("join_requires_token").unwrap_or(false),
         rekey_after_ms: seconds(top, &["rekey_after"], 0, 0),
-        postgresql: postgresql::settings(&top.child("postgresql")),
+        postgresql: postgresql_parse::settings(&top.child("postgresql")),
         permanent_slots: permanent_slots::read(top),
         restarts_for_slots: slots_copy::read(top),
-        ignored_slots: ignored::read(top),
+        ignored_slots: ignore_slots::read(top),
         standby_cluster: standby_cluster(top),
         leaves_standby: false,
         warnings: Vec::new(),
@@ -252,19 +261,19 @@ fn adjust(top: &Section, dynamic: &mut Dynamic) {
 /// Warns of each key of a section that is not `known`.
 fn name_unknown(section: &Section, known: &[&str]) {
     for (key, _) in section.entries().iter().filter(|(key, _)| !known.contains(&key.as_str())) {
-        section.warn(key, unknown::sentence(key, known.iter().copied()));
+        section.warn(key, unknown_keys::sentence(key, known.iter().copied()));
     }
 }
 
 fn name_strangers(top: &Section) {
     for (key, _) in top.entries().iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
-        top.warn(key, unknown::at_the_top(key, KEYS.iter().copied()));
+        top.warn(key, unknown_keys::at_the_top(key, KEYS.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
         let message = "is Patroni's and has no effect in Surus: a leader that was overtaken has been stopped by its guard";
         top.warn("primary_race_backoff", message);
     }
-    unknown::check_dynamic(&top.child("postgresql"));
+    unknown_keys::check_dynamic(&top.child("postgresql"));
 }
 
 #[cfg(test)]

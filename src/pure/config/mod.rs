@@ -7,77 +7,42 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-mod account_security;
-mod bootstrap;
-pub mod by_role;
-pub mod change;
-mod ciphers;
-mod cluster_wide;
-mod commands;
-mod creation;
 pub mod dynamic;
-pub mod effective;
-mod env;
-pub mod faults;
-mod host_port;
-pub mod ignored;
-mod join_token;
-mod load;
-mod log_format;
-mod log_mode;
-mod log_section;
-pub mod network;
-pub mod option;
-pub mod overridden;
-pub mod own_logins;
-pub mod password_file;
-mod peer_access;
-pub mod permanent_slots;
-mod postgresql;
-mod raft_tls;
-pub mod reader;
+pub mod hba_check;
+pub mod parse;
 pub mod redact;
-mod rest_tls;
-mod rest_users;
-pub mod scalar;
-mod sections;
-mod server;
-pub mod slots_copy;
-pub mod tags;
-pub mod tree;
-mod unknown;
-mod unused;
-mod words;
-mod yaml;
+pub mod reload_diff;
+pub mod section;
+pub mod value;
 
-pub use by_role::RoleSettings;
-pub use cluster_wide::{
+pub use dynamic::effective::effective;
+pub use dynamic::ignore_slots::IgnoredSlot;
+pub use dynamic::model::{
     Decoding, Dynamic, FAST_STOP_MS_MAX, HISTORY_MAX, POLL_MS_MAX, PermanentSlot, StandbyCluster,
     SynchronousMode,
 };
-pub use creation::{Bootstrap, CreateMethod, CustomMethod};
-pub use effective::effective;
-pub use faults::Fault;
-pub use host_port::{HostPort, NotAnAddress, is_loopback};
-pub use ignored::IgnoredSlot;
-pub use join_token::JoinToken;
-pub use load::{
+pub use dynamic::overridden::overridden;
+pub use parse::diagnostics::Fault;
+pub use parse::load::{
     Reading, find_place, load, named_password_files, read_for_client, read_parts, whole,
 };
-pub use log_format::{LogField, LogFormat};
-pub use overridden::overridden;
-pub use peer_access::PeerAccess;
-pub use raft_tls::RaftTls;
-pub use rest_tls::{ClientTls, ServerTls, VerifyClient, fingerprint};
-pub use rest_users::{RestRole, RestUser};
-pub use sections::{REST_PORT, overlap};
-pub use server::{
+pub use parse::yaml::value as yaml_value;
+pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
+pub use section::by_role::RoleSettings;
+pub use section::daemon::{REST_PORT, overlap};
+pub use section::log_format::{LogField, LogFormat};
+pub use section::postgresql::{
     BinNames, Callbacks, PgUser, PostgresSettings, Postgresql, ReplicaMethod, SERVER_NAMES,
     is_server_name,
 };
-pub use tags::Tags;
-pub use words::split as command_words;
-pub use yaml::value as yaml_value;
+pub use section::raft_access::PeerAccess;
+pub use section::raft_tls::RaftTls;
+pub use section::rest_tls::{ClientTls, ServerTls, VerifyClient, fingerprint};
+pub use section::rest_users::{RestRole, RestUser};
+pub use section::tags::Tags;
+pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
+pub use value::join_token::JoinToken;
+pub use value::shell_words::split as command_words;
 
 /// libpq keywords that a user of `postgresql.authentication` may carry, besides name and password.
 pub const LIBPQ_KEYWORDS: [&str; 10] = [

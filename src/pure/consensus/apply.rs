@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChangeType, Entry};
 
-use super::encoding::{Decoded, decode, too_deep};
-use super::entry::{Admission, change_of, payload};
 use super::event::ConsensusEvent;
-use super::gossip::Gossip;
-use super::halt::Unknown;
 use super::io::{Outbox, Output, Proposal};
-use super::log::MemoryLog;
+use super::peers::gossip::Gossip;
 use super::raft::Raft;
+use super::raft::encoding::{Decoded, decode, too_deep};
+use super::raft::entry::{Admission, change_of, payload};
+use super::raft::log::MemoryLog;
+use super::raft::unknown_entry::Unknown;
 use crate::cluster::RaftId;
-use crate::cluster::command::{Command, Outcome};
-use crate::cluster::legacy::Applier;
 use crate::cluster::state::ClusterState;
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::legacy::Applier;
 use crate::config::Dynamic;
 
 /// The replicated state, and the configuration that is in force by it.

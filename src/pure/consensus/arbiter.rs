@@ -1,12 +1,12 @@
 //! The arbiter: it exists while this node is the Raft leader, watches the lease, and decides.
 use super::context::Context;
+use super::election::stopwatch::Timing;
 use super::election::{Choice, Creation, Election, LeaderSeen};
-use super::gossip::Gossip;
 use super::io::Outbox;
 use super::lease;
 use super::membership::Membership;
-use super::timing::Timing;
-use crate::cluster::command::Command;
+use super::peers::gossip::Gossip;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Initialize, Lease, Purpose};
 use crate::cluster::{Millis, RaftId};
 

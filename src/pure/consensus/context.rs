@@ -1,5 +1,5 @@
 //! The read-only half of the consensus, as every part sees it.
-use super::group::ELECTION_TICKS;
+use super::raft::group::ELECTION_TICKS;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;

@@ -5,10 +5,10 @@
 //! check that goes silent.
 use std::fmt;
 
-use crate::cluster::command::Command;
-use crate::cluster::loss::Loss;
-use crate::cluster::phases::LeaderChange;
+use crate::cluster::failover::data_loss::Loss;
+use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;

@@ -1,20 +1,20 @@
 //! The way of each input to the parts that it concerns; the work that it makes due follows.
 use raft::eraftpb::{Message, MessageType};
 
-use super::admission::asked_to_join;
 use super::context::Context;
-use super::encoding::encode;
-use super::entry::Admission;
 use super::event::ConsensusEvent;
-use super::halt::Unknown;
 use super::io::{Input, Output, Proposal, Step};
 use super::lease::{Ack, Renewal};
+use super::membership::admission::asked_to_join;
+use super::membership::self_requests::must_ask_to_leave;
 use super::message::{Greeting, PeerMessage};
-use super::requests::must_ask_to_leave;
+use super::raft::encoding::encode;
+use super::raft::entry::Admission;
+use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
-use crate::cluster::command::{Command, Outcome};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Member;
+use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::{Problem, problem};
 use crate::shared::Shared;

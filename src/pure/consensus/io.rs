@@ -8,15 +8,15 @@
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
-use super::entry::LogWrite;
 use super::event::ConsensusEvent;
-use super::founding_record::FoundingRecord;
-use super::log::MemoryLog;
+use super::membership::founding_record::FoundingRecord;
 use super::message::{FoundingStatus, Greeting, PeerMessage};
-use crate::cluster::command::{Command, Outcome};
+use super::raft::entry::LogWrite;
+use super::raft::log::MemoryLog;
 use crate::cluster::facts::Facts;
-use crate::cluster::known_keys::KnownKeys;
+use crate::cluster::membership::known_keys::KnownKeys;
 use crate::cluster::state::Member;
+use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 

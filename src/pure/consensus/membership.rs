@@ -1,21 +1,28 @@
 //! The votes of the members: the arbiter promotes, demotes and removes, one simple change at a
 //! time.
+pub(crate) mod admission;
+pub mod founding;
+pub mod founding_record;
+pub(crate) mod joining;
+pub(crate) mod removal;
+pub(crate) mod self_requests;
+pub(crate) mod votes;
+
 use std::collections::BTreeMap;
 
 use raft::eraftpb::ConfChangeType;
 
 use super::context::Context;
 use super::event::ConsensusEvent;
-use super::gossip::Gossip;
 use super::io::Outbox;
 use super::lease;
+use super::peers::gossip::Gossip;
+use super::peers::reach::Reach;
 use super::raft::Raft;
-use super::reach::Reach;
-use super::removal::carry_out_removal;
-use super::votes;
-use crate::cluster::command::Command;
 use crate::cluster::state::Purpose;
+use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
+use removal::carry_out_removal;
 
 /// Time between two steps of housekeeping.
 const STEP_MS: Millis = 300;

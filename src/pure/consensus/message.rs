@@ -1,5 +1,5 @@
 //! Messages between nodes beside Raft's own. JSON on the wire.
-mod greeting;
+mod hello;
 mod link;
 
 use std::collections::BTreeMap;
@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfState, Snapshot};
 use serde::{Deserialize, Serialize};
 
-pub use self::greeting::{FoundingStatus, Greeting, HeardOf};
+pub use self::hello::{FoundingStatus, Greeting, HeardOf};
 pub use self::link::{LinkMessage, ProbeId};
 use super::lease::arithmetic::{Ack, Nonce};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::node_key::NodeKey;
+use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{ClusterState, Member};
 use crate::shared::Shared;
 

@@ -1,13 +1,21 @@
 //! This node's place in the Raft group, once there is one.
+pub(crate) mod encoding;
+pub(crate) mod entry;
+pub mod group;
+pub mod log;
+pub mod message_filter;
+pub(crate) mod unknown_entry;
+pub(crate) mod unpersisted;
+
 use raft::eraftpb::{ConfChangeType, Message};
 
 use super::context::{Context, Role, TICKS_AT_ONCE};
-use super::encoding::{Encoded, encode};
-use super::group::{Group, LogWrite, Round};
 use super::io::Proposal;
-use crate::cluster::command::Command;
+use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
+use encoding::{Encoded, encode};
+use group::{Group, LogWrite, Round};
 
 /// One raft-rs node, or none yet, and what was last seen of its leader.
 #[derive(Default)]
@@ -164,9 +172,9 @@ impl Raft {
 impl Raft {
     /// Node 1, before the first election in a group with these voters, counted from 1.
     pub fn example(voters: u64) -> Raft {
-        use super::log::MemoryLog;
         use super::message::Genesis;
         use crate::cluster::state::Member;
+        use log::MemoryLog;
         let voters = (1..=voters).map(|id| (id, Member::default())).collect();
         let genesis = Genesis { cluster_id: "c".into(), voters };
         let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
@@ -181,11 +189,11 @@ mod tests {
     use raft::eraftpb::{Entry, MessageType};
 
     use super::*;
-    use crate::cluster::node_key::NodeKey;
+    use crate::cluster::membership::node_key::NodeKey;
     use crate::cluster::state::{ClusterState, Member};
     use crate::consensus::context::Example;
-    use crate::consensus::entry::ENTRY_BYTES_MAX;
-    use crate::consensus::group::ELECTION_TICKS;
+    use crate::consensus::raft::entry::ENTRY_BYTES_MAX;
+    use crate::consensus::raft::group::ELECTION_TICKS;
 
     #[test]
     fn what_fits_into_no_message_is_not_proposed() {

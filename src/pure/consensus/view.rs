@@ -1,10 +1,10 @@
 //! The view of a node's consensus. The host fills in clocks and disk times.
 use super::context::Context;
-use super::gossip::Gossip;
-use super::joining::Joining;
 use super::lease;
+use super::membership::joining::Joining;
+use super::peers::gossip::Gossip;
+use super::peers::relayed::Relayed;
 use super::raft::Raft;
-use super::relayed::Relayed;
 use crate::cluster::Millis;
 use crate::cluster::RaftId;
 use crate::cluster::state::Member;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use super::{Finding, Severity, critical, warning};
 use crate::cluster::RaftId;
 use crate::cluster::state::FailoverRequest;
+use crate::patroni::admin::switchover::verdicts;
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, answering};
-use crate::patroni::switchover::verdicts;
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     quorum,

@@ -2,9 +2,9 @@
 use super::{Finding, warning};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
-use crate::cluster::sql_facts::{Slot, SqlFacts};
 use crate::patroni::snapshot::{Snapshot, answering};
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {

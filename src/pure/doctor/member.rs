@@ -1,10 +1,10 @@
 //! Findings about single members, from what they tell the others.
 use super::{Finding, critical, warning};
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::cluster::sql_facts::{Slot, SqlFacts};
 use crate::patroni::snapshot::{Snapshot, answering};
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
 
 /// WAL that a slot without a client may hold before it is told: 1 GB.
 const HELD_MAX: u64 = 1 << 30;

@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 
 mod authentication;
 mod cluster;
+mod environment;
 mod guard;
 mod host;
 #[cfg(test)]
 mod host_tests;
+mod local;
 mod logical_slots;
 mod member;
 mod memory;
-mod own;
 pub mod prerequisites;
-mod surroundings;
 #[cfg(test)]
 mod tests;
 mod trend;
@@ -78,15 +78,15 @@ pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) ->
     let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
-    found.extend(own::findings(snapshot));
+    found.extend(local::findings(snapshot));
     let mut of_host = host::findings(seen);
-    of_host.extend(seen.into_iter().flat_map(|host| surroundings::findings(snapshot, host)));
+    of_host.extend(seen.into_iter().flat_map(|host| environment::findings(snapshot, host)));
     of_host.extend(seen.map(|host| memory::findings(&host.memory)).unwrap_or_default());
     of_host.extend(seen.map(|host| guard::findings(host.guard)).unwrap_or_default());
     of_host.extend(seen.into_iter().flat_map(|host| host.prerequisites.clone()));
     if trusted {
         of_host.extend(seen.and_then(authentication::trust_rules));
-        found.extend(own::secrets(snapshot.config));
+        found.extend(local::secrets(snapshot.config));
         of_host.extend(host::exposed(seen));
     }
     found.extend(of_host.into_iter().map(|finding| finding.of(&snapshot.config.name)));

@@ -2,12 +2,12 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::facts::sql::{Slot, SqlFacts, SqlFailure, Walsender};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::cluster::sql_facts::{Slot, SqlFacts, SqlFailure, Walsender};
 use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 use crate::config::{Config, Credentials, Dynamic, Secret, load};
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
 use crate::view::{Heard, LocalView, PeerView, View};
 
 pub(super) const NOW: u64 = 100_000;
@@ -228,7 +228,7 @@ fn stalled_reception_is_reported_in_any_replication_state() {
 #[test]
 fn lag_excludes_wal_beyond_switch_point() {
     use crate::patroni::{cluster, health};
-    use crate::postgres::history::Switch;
+    use crate::postgres::wal::timeline_history::Switch;
     // Waiting for a torn record, reconnecting for it, and diverged.
     for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]
     {

@@ -8,7 +8,7 @@ use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, Ran, Report, StartAs, StopMode};
-use crate::postgres::target::RecoveryEnd;
+use crate::postgres::guc::recovery_target::RecoveryEnd;
 
 include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 

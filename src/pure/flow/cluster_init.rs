@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
+use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{
     FlowInput, Operation, ReinitOptions, Remote, Report, StartAs, StopMode, WipePermission,

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
 use crate::cluster::state::Status;
+use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, Release, Report, StopMode};
 
@@ -121,7 +121,7 @@ impl FollowsSituation for Demote {}
 mod tests {
     use super::*;
     use crate::machine::{Machine, Record};
-    use crate::postgres::lsn::Lsn;
+    use crate::postgres::wal::lsn::Lsn;
 
     /// Only a cluster that follows another one from now on has an end to ship and to record.
     #[test]

@@ -18,10 +18,10 @@ use crate::operation::{
 };
 
 mod actions;
-mod conditions;
-mod work;
+mod activities;
+mod guards;
 
-use conditions::judge;
+use guards::judge;
 
 include!(concat!(env!("OUT_DIR"), "/node.rs"));
 
@@ -183,7 +183,7 @@ impl Flow for Node {
     }
 
     fn operation(&self, activity: Activity) -> Operation {
-        work::operation(self, activity)
+        activities::operation(self, activity)
     }
 
     fn delay(&self, delay: Delay) -> Millis {

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
 use crate::cluster::state::HistoryRow;
+use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, Report, StartAs};
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 include!(concat!(env!("OUT_DIR"), "/promote.rs"));
 

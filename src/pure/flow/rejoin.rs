@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE};
+use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE};
 use crate::operation::{Operation, RejoinRules, Report, Source, StartAs, StopMode, WipePermission};
 
 include!(concat!(env!("OUT_DIR"), "/rejoin.rs"));

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
-use crate::cluster::remote::RemoteRelation;
+use crate::cluster::standby::remote::RemoteRelation;
 use crate::cluster::state::FailoverRequest;
+use crate::cluster::state::command::Command;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::node::situation::Situation;

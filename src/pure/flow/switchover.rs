@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
-use crate::cluster::readiness;
+use crate::cluster::failover::readiness;
 use crate::cluster::state::Status;
+use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, Report, StopMode};
 
@@ -132,7 +132,7 @@ impl Switchover {
 mod tests {
     use super::*;
     use crate::machine::{Machine, Record};
-    use crate::postgres::lsn::Lsn;
+    use crate::postgres::wal::lsn::Lsn;
 
     fn at(state: &str) -> Machine<Switchover> {
         let (_, step) = Machine::start(Switchover::new(3, Some(String::from("b"))));

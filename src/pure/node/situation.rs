@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::facts::Facts;
-use crate::cluster::remote::RemoteRelation;
+use crate::cluster::standby::remote::RemoteRelation;
 use crate::cluster::state::{ClusterState, CopyId, FailoverRequest, Sync};
 use crate::cluster::sync::SyncStep;
 use crate::cluster::{Millis, RaftId};

@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::{Orphans, Step, holds, leaders_step, replicas_step};
-use crate::cluster::sql_facts::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
-use crate::postgres::lsn::Lsn;
 use crate::postgres::slot::slot_name;
+use crate::postgres::wal::lsn::Lsn;
 
 /// A node, as far as its slots follow from it.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 use crate::cluster::facts::{DataDirectory, Phase};
 use crate::cluster::state::ClusterState;
 use crate::flow::node::State;
-use crate::postgres::target::RecoveryProgress;
+use crate::postgres::guc::recovery_target::RecoveryProgress;
 
 /// The phase that others see in this state of the flow `node`. A new state has to be placed here to
 /// compile.

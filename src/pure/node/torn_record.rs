@@ -7,10 +7,10 @@
 //! first segment, as a promotion does, and then restarts the standby.
 use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::CopyId;
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// Time that PostgreSQL is given to abandon the record by itself, which it does if the record ends
 /// within a segment. This covers two retries at the default `wal_retrieve_retry_interval`.

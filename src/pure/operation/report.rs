@@ -2,9 +2,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::facts::DataDirectory;
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
-use crate::postgres::target::RecoveryEnd;
+use crate::postgres::guc::recovery_target::RecoveryEnd;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

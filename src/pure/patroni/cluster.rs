@@ -1,16 +1,17 @@
 //! `GET /cluster` and `GET /history`: all members, by the latest facts that this node has of them.
 use serde_json::{Map, Value, json};
 
-use super::quantity::ago;
+use super::admin::pause;
+use super::format::units::ago;
 use super::snapshot::{Snapshot, answering};
-use super::{members, pause, standby};
+use super::{members, standby};
 use crate::cluster::RaftId;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::phases::LeaderChange;
+use crate::cluster::failover::phases::LeaderChange;
+use crate::cluster::slots::cascade::{is_fed_by_archive, way_to_the_leader};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::streams_from_leader;
-use crate::cluster::slots::way::{is_fed_by_archive, way_to_the_leader};
-use crate::cluster::sql_facts::SqlFacts;
 use crate::cluster::state::{FailoverRequest, Member};
 use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};

@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::json::dumps;
+use super::format::python_json::dumps;
 use super::snapshot::Snapshot;
-use crate::cluster::events::Event;
-use crate::cluster::loss::Loss;
+use crate::cluster::failover::data_loss::Loss;
+use crate::cluster::state::events::Event;
 use crate::cluster::state::{Decision, HistoryRow};
 use crate::config::redact::{redacted, redacted_text};
 

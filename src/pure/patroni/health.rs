@@ -2,9 +2,11 @@
 //!
 //! Load balancers poll these. One answer differs from Patroni on purpose: a node whose PostgreSQL
 //! cannot take writes is never 200 on a write path, however good its lease is.
-use super::quantity;
+pub mod probe;
+pub mod tag_filter;
+
+use super::format::units;
 use super::snapshot::{Snapshot, SyncDuty};
-use super::tags;
 use crate::postgres::state::Role;
 
 /// Query parameters in the order in which they were sent.
@@ -90,7 +92,7 @@ pub fn parameter<'a>(query: &'a Query, name: &str) -> Option<&'a str> {
 }
 
 fn is_lagging(snapshot: &Snapshot, query: &Query) -> bool {
-    let Some(lag_bytes_max) = parameter(query, "lag").and_then(quantity::bytes) else {
+    let Some(lag_bytes_max) = parameter(query, "lag").and_then(units::bytes) else {
         return false;
     };
     let replayed = snapshot.sql().map_or(0, |sql| snapshot.shared_position(sql, sql.replay_lsn).0);
@@ -110,5 +112,5 @@ fn tags_match(snapshot: &Snapshot, query: &Query) -> bool {
         .iter()
         .filter(|(_, wanted)| !wanted.is_empty())
         .filter_map(|(key, wanted)| key.strip_prefix("tag_").map(|tag| (tag, wanted)))
-        .all(|(tag, wanted)| tags::matches(tags.get(tag), wanted))
+        .all(|(tag, wanted)| tag_filter::matches(tags.get(tag), wanted))
 }

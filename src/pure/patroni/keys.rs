@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use super::snapshot::{Snapshot, answering};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member};
 use crate::postgres::slot::slot_name;
 

@@ -2,8 +2,9 @@
 //! and the check before a removal.
 use serde_json::{Value, json};
 
+use super::admin::upgrade;
 use super::snapshot::Snapshot;
-use super::{Answer, arbiter, upgrade};
+use super::{Answer, arbiter};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
 use crate::config::HostPort;

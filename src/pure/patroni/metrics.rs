@@ -7,7 +7,7 @@ mod own;
 use super::PATRONI_VERSION;
 use super::keys;
 use super::snapshot::{Snapshot, SyncDuty};
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::postgres::state::{PgState, Role};
 
 /// The whole text, in the Prometheus text format.

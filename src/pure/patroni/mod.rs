@@ -2,33 +2,20 @@
 //!
 //! Everything here reads one [`snapshot::Snapshot`], the values a node has published of itself.
 //! Nothing waits, so every answer is as old as the view it was made from and never older.
+pub mod admin;
 pub mod arbiter;
-pub mod basic_auth;
+pub mod auth;
 pub mod cluster;
-pub mod dynamic;
 pub mod events;
 pub mod failsafe;
+pub mod format;
 pub mod health;
-pub mod json;
 pub mod keys;
-pub mod logins;
 pub mod members;
 pub mod metrics;
-pub mod output;
-pub mod pause;
-pub mod probe;
-pub mod quantity;
-pub mod reinit;
-pub mod restart;
-pub mod rights;
-pub mod schedule;
 pub mod snapshot;
 pub mod standby;
 pub mod status;
-pub mod switchover;
-pub mod tags;
-pub mod tokens;
-pub mod upgrade;
 
 /// The Patroni release whose interfaces these are. Clients parse it as integers: `N.N.N`, no more.
 pub const PATRONI_VERSION: &str = "4.1.4";

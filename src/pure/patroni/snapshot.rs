@@ -1,16 +1,16 @@
 //! A node at one instant: its published values, with the time at which they are judged.
 use serde_json::{Map, Value};
 
-use super::output;
+use super::format::strip_output;
 use crate::cluster::facts::Facts;
-use crate::cluster::reception::shared_position;
-use crate::cluster::slots::way::way_to_the_leader;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::failover::reception::shared_position;
+use crate::cluster::slots::cascade::way_to_the_leader;
 use crate::cluster::state::{Member, Purpose};
 use crate::cluster::{Millis, RaftId};
 use crate::config::{Config, Dynamic, SynchronousMode};
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::{PgState, Role};
+use crate::postgres::wal::lsn::Lsn;
 use crate::view::{Heard, LocalView, View};
 
 /// The values that a request is answered from. `now` is this node's boot clock at the request, not
@@ -51,7 +51,7 @@ impl<'a> Snapshot<'a> {
     /// the output of programs, because reads need no password.
     pub fn shown(&self, mut part: Value) -> Value {
         if self.config.restapi.asks_for_password() {
-            output::remove(&mut part);
+            strip_output::remove(&mut part);
         }
         part
     }

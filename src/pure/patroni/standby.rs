@@ -4,11 +4,11 @@ use std::str::FromStr;
 use serde_json::{Map, Value, json};
 
 use super::Answer;
-use super::reinit::flag;
+use super::admin::reinit::flag;
 use super::snapshot::Snapshot;
 use crate::cluster::facts::Facts;
-use crate::cluster::handover::Token;
-use crate::cluster::remote::{RemoteRelation, standing};
+use crate::cluster::standby::handover::Token;
+use crate::cluster::standby::remote::{RemoteRelation, standing};
 use crate::cluster::state::Order;
 
 /// The remote, its faults, and the open terms of a promotion; of a cluster that was demoted the

@@ -3,10 +3,11 @@
 //! Flags that are false are left out. `surus`, the last key, is ours.
 use serde_json::{Map, Value, json};
 
-use super::quantity::{ago, seconds};
+use super::PATRONI_VERSION;
+use super::admin::restart;
+use super::format::units::{ago, seconds};
 use super::snapshot::Snapshot;
-use super::{PATRONI_VERSION, restart};
-use crate::cluster::sql_facts::{SqlFacts, Walsender};
+use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
 

@@ -1,5 +1,8 @@
 //! pg_hba.conf and pg_ident.conf: the whole file, never a patch.
-use super::hba_rule;
+pub mod login;
+pub(crate) mod options;
+pub(crate) mod rule;
+
 use super::version::{Feature, Version};
 
 /// Words before the name of a file or a directory of rules. Only behind the last one may it be missing.
@@ -85,12 +88,12 @@ fn is_readable(line: &str, version: Option<Version>) -> bool {
     if INCLUDES.contains(&kind.as_str()) && fields.len() == 2 {
         return version.is_none_or(|version| version.has(Feature::HBA_INCLUDES));
     }
-    let Some((_, options)) = hba_rule::method_and_options(&fields) else { return false };
+    let Some((_, options)) = rule::method_and_options(&fields) else { return false };
     // Options may be parted by commas as well, and their values hold some between quotes.
     let before = fields.len() - options.len();
     let options = lists(line).into_iter().skip(before).flatten().map(|word| word.text);
     let fields: Vec<String> = fields[..before].iter().cloned().chain(options).collect();
-    hba_rule::is_readable(&fields, version)
+    rule::is_readable(&fields, version)
 }
 
 /// Files that a rule names for its databases or users (`@admins`), and what it includes, as they are written there.

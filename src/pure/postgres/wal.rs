@@ -1,5 +1,9 @@
 //! Names of WAL files, and the commands that carry them.
-use super::lsn::Lsn;
+pub mod lsn;
+pub mod timeline_history;
+pub mod wal_e;
+
+use lsn::Lsn;
 
 /// The file that holds `lsn`: timeline, then the number of the segment in two halves.
 pub fn file_name(timeline: u32, lsn: Lsn, segment_bytes: u64) -> String {

@@ -7,7 +7,7 @@ use crate::host::Host;
 use crate::world::World;
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
-use surus_pure::postgres::sync_names;
+use surus_pure::postgres::guc::sync_standby_names;
 
 /// The longest wait in a settled cluster, in ms.
 const SETTLED_MS_MAX: Millis = 10_000;
@@ -37,7 +37,7 @@ fn first_waiting(world: &World) -> Option<u64> {
 /// minutes for what a long stall has held up.
 fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
     let setting = leader.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
-    let Some((_, names)) = setting.and_then(sync_names::read) else { return false };
+    let Some((_, names)) = setting.and_then(sync_standby_names::read) else { return false };
     let lacks_it = |host: &&Host| {
         let has_it = host.postgres.cluster().is_some_and(|copy| copy.wal.len() > index);
         names.contains(&host.name) && !has_it

@@ -4,7 +4,7 @@
 //! for a short time only until a member has the rest.
 use crate::host::Host;
 use crate::world::{World, newest};
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::flow::switchover::Switchover;
 use surus_pure::machine::Machine;
 use surus_pure::operation::{Operation, StopMode};

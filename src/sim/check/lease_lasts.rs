@@ -2,7 +2,7 @@
 use super::calm::SETTLES_MS;
 use crate::world::World;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::event::ConsensusEvent;
 
 /// With a slower write of the Raft log, in ms, a change of the arbiter alone may take longer than a short ttl.

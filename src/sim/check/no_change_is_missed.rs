@@ -4,7 +4,7 @@ use crate::consumer::Consumer;
 use crate::host::Host;
 use crate::slots::LogicalSlot;
 use crate::wal::{Wal, lsn_of};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A change that the consumer would never get by this slot.
 pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -> Option<String> {

@@ -4,7 +4,7 @@ use crate::client::Commit;
 use crate::host::Host;
 use crate::wal::{RECORD_BYTES, Wal, lsn_of};
 use crate::world::World;
-use surus_pure::cluster::last_leader::LastLeader;
+use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::state::{Lease, Purpose};
 use surus_pure::consensus::Consensus;
 

@@ -2,7 +2,7 @@
 use super::Checks;
 use crate::host::Host;
 use crate::world::World;
-use surus_pure::consensus::founding::FoundingRecord;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 
 /// A node writes a new founding record. A vote is given once: it moves only from oneself to a lower
 /// address, or away from a founder that stands behind another one, so that it can never found. And a

@@ -6,7 +6,7 @@
 //! its PostgreSQL live is one that was merely not fast enough.
 use crate::host::Host;
 use crate::world::{World, newest};
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::event::ConsensusEvent;
 
 /// The error of clocks that show whole milliseconds, in ms.

@@ -5,7 +5,7 @@
 //! candidate has received everything, or it is an ordinary decision. So is the limit itself, which may change
 //! in the entry before a grant or in the one behind it.
 use crate::world::World;
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::event::ConsensusEvent;
 use surus_pure::consensus::io::Output;

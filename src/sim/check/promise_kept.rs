@@ -5,8 +5,8 @@
 use super::Checks;
 use crate::host::Host;
 use surus_pure::cluster::Millis;
-use surus_pure::consensus::founding::FoundingRecord;
 use surus_pure::consensus::lease::Promise;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::PeerMessage;
 
 /// A message leaves at this time of the host's clock. One with a promise counts from now on.

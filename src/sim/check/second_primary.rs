@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::host::Host;
 use crate::world::World;
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::patroni::pause::beside_the_leader;
+use surus_pure::patroni::admin::pause::beside_the_leader;
 
 /// Two beats, with the way of a message, in ms.
 const NAMED_MS: Millis = 2_500;

@@ -3,7 +3,7 @@ use crate::world::World;
 use surus_pure::cluster::Millis;
 use surus_pure::config::SynchronousMode;
 use surus_pure::flow::node::State;
-use surus_pure::postgres::sync_names;
+use surus_pure::postgres::guc::sync_standby_names;
 
 /// The time within which an idle primary must react to an expired report, in ms.
 const REACTION_MS: Millis = 2_000;
@@ -29,7 +29,7 @@ fn silent_standby(world: &World) -> Option<String> {
     if !applies || !runs || !is_idle || core.live_lease(now).is_none() {
         return None;
     }
-    let (_, names) = sync_names::read(&host.postgres.cluster()?.synchronous_standby_names)?;
+    let (_, names) = sync_standby_names::read(&host.postgres.cluster()?.synchronous_standby_names)?;
     names.into_iter().find(|name| {
         let report = core.heard().values().find(|heard| heard.facts.name == *name);
         let last = report.map_or(core.started_at(), |heard| heard.heard_at);

@@ -11,12 +11,12 @@ use crate::slots::Slots;
 use crate::wal::lsn_of;
 use crate::world::World;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::slots::holds;
-use surus_pure::cluster::sql_facts::Slot;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::node::slots::Node;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// One round of the housekeeping, before anything is done.
 pub struct Round<'a> {

@@ -1,7 +1,7 @@
 //! Values for flows, from bytes: few names and numbers, so that what belongs together is met often.
 use super::bytes::Bytes;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::cluster::remote::RemoteRelation;
+use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::state::{FailoverRequest, Status, Sync};
 use surus_pure::cluster::sync::SyncStep;
 use surus_pure::node::situation::{HandOver, LeaseStatus, OperatorRequests, Situation};
@@ -9,8 +9,8 @@ use surus_pure::operation::{
     Inspection, Method, Offer, OfferKind, Ran, ReinitOptions, RejoinRules, Release, Remote, Report,
     Source, StartAs, StartFault, StopMode, WipePermission,
 };
-use surus_pure::postgres::lsn::Lsn;
-use surus_pure::postgres::target::RecoveryEnd;
+use surus_pure::postgres::guc::recovery_target::RecoveryEnd;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 pub fn name(b: &mut Bytes) -> String {
     b.one_of(&["n1", "n2", "n3", ""]).to_owned()

@@ -3,10 +3,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use surus_pure::cluster::merge::merge;
+use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::{Config, Dynamic, effective, load};
-use surus_pure::patroni::dynamic;
-use surus_pure::postgres::settings::{Server, conf_text, parameters};
+use surus_pure::patroni::admin::config;
+use surus_pure::postgres::guc::settings::{Server, conf_text, parameters};
 use surus_pure::postgres::version::Version;
 
 /// YAML, then a zero byte, then `NAME=value` lines of the environment.
@@ -70,11 +70,11 @@ pub fn dynamic(bytes: &[u8]) {
     assert!(read.ttl_ms > 0 && read.loop_wait_ms > 0, "{read:?} would stand still");
     drop((render(&read.postgresql), serde_json::to_value(&read)));
     let Some(Value::Object(patch)) = parts.next().flatten() else { return };
-    if dynamic::check(&patch).is_err() {
+    if config::check(&patch).is_err() {
         return;
     }
     let patch = Value::Object(patch);
-    let mut merged = dynamic::patched(&stored, &patch);
+    let mut merged = config::patched(&stored, &patch);
     let once = merged.clone();
     merge(&mut merged, &patch);
     // A null in a new object is stored the first time and deletes the second time, as in Patroni.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::bytes::Bytes;
-use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::{ClusterState, DECISIONS_MAX};
-use surus_pure::consensus::founding::FoundingRecord;
 use surus_pure::consensus::io::Proposal;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
 
 /// Pieces: a snapshot's JSON, then one command or proposal each.

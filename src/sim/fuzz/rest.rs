@@ -4,18 +4,19 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Config, Dynamic, load};
 use surus_pure::dump;
+use surus_pure::patroni::admin::switchover::{self, Action};
+use surus_pure::patroni::admin::{config, reinit, restart};
+use surus_pure::patroni::auth::basic;
+use surus_pure::patroni::format::python_json;
+use surus_pure::patroni::health::{self, probe};
 use surus_pure::patroni::snapshot::Snapshot;
-use surus_pure::patroni::switchover::{self, Action};
-use surus_pure::patroni::{
-    basic_auth, cluster, dynamic, failsafe, health, json, keys, metrics, probe, reinit, restart,
-    standby, status,
-};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::patroni::{cluster, failsafe, keys, metrics, standby, status};
 use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{Heard, LeaseView, LocalView, RaftView, View};
 
 const NOW: u64 = 1_000_000;
@@ -51,8 +52,8 @@ pub fn request(bytes: &[u8]) {
         _ => change(&look, path, &value),
     }
     if let Some(credentials) = &CONFIG.restapi.authentication {
-        let passes = basic_auth::check(Some(body.as_bytes()), credentials).is_ok();
-        assert!(!passes || body == basic_auth::header(credentials), "a wrong header passes");
+        let passes = basic::check(Some(body.as_bytes()), credentials).is_ok();
+        assert!(!passes || body == basic::header(credentials), "a wrong header passes");
     }
     drop(dump::text::text(&value));
 }
@@ -64,14 +65,14 @@ fn read(look: &Snapshot, path: &str, query: &str) {
     let code = health::code(look, path, &query);
     assert!([200, 503].contains(&code), "{path} answers {code}");
     drop((probe::liveness(look), probe::readiness(look, &query), keys::value(look, path)));
-    drop((json::dumps(&status::body(look)), json::dumps(&cluster::body(look))));
+    drop((python_json::dumps(&status::body(look)), python_json::dumps(&cluster::body(look))));
     drop(metrics::text(look));
 }
 
 fn change(look: &Snapshot, path: &str, value: &Value) {
     let nothing = Map::new();
     let body = value.as_object().unwrap_or(&nothing);
-    drop(json::dumps(value));
+    drop(python_json::dumps(value));
     match path {
         "/switchover" => drop(switchover::check(look, Action::Switchover, body, NOW_EPOCH_S)),
         "/failover" => drop(switchover::check(look, Action::Failover, body, NOW_EPOCH_S)),
@@ -85,7 +86,7 @@ fn change(look: &Snapshot, path: &str, value: &Value) {
         "/reinitialize" => drop(reinit::check(look, body)),
         "/failsafe" => drop(failsafe::check(look, body)),
         "/promote" => drop(standby::order(look, body)),
-        _ => drop(dynamic::check(body)),
+        _ => drop(config::check(body)),
     }
 }
 

@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use super::bytes::Bytes;
-use surus_pure::cluster::handover::Token;
-use surus_pure::patroni::{quantity, restart, schedule};
-use surus_pure::postgres::hba_login::{self, Login, Way};
-use surus_pure::postgres::history::{self, Left, Lineage};
-use surus_pure::postgres::lsn::Lsn;
-use surus_pure::postgres::target::{self, RecoveryEnd};
-use surus_pure::postgres::version::Version;
-use surus_pure::postgres::wal_e::{self, Limits};
-use surus_pure::postgres::{
-    backup_label, conninfo, control, hba, postmaster_pid, progress, recovery, settings, slot,
-    sync_names, wal,
+use surus_pure::cluster::standby::handover::Token;
+use surus_pure::patroni::admin::{restart, schedule};
+use surus_pure::patroni::format::units;
+use surus_pure::postgres::format::{
+    backup_label, basebackup_progress, controldata, postmaster_pid,
 };
+use surus_pure::postgres::guc::recovery_target::{self, RecoveryEnd};
+use surus_pure::postgres::guc::{recovery, settings, sync_standby_names};
+use surus_pure::postgres::hba::login::{self, Login, Way};
+use surus_pure::postgres::version::Version;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::{self, Left, Lineage};
+use surus_pure::postgres::wal::wal_e::{self, Limits};
+use surus_pure::postgres::{conninfo, hba, slot, wal};
 
 /// Files of a data directory: control data as text, lock, label, history.
 pub fn server_files(bytes: &[u8]) {
@@ -24,7 +26,7 @@ pub fn server_files(bytes: &[u8]) {
     let text = super::text(choices.rest());
     match which {
         0 => {
-            if let Ok(control) = control::parse(&text) {
+            if let Ok(control) = controldata::parse(&text) {
                 let (_, at) = control.position();
                 assert!(at >= control.checkpoint, "a position is not before the checkpoint");
                 let _ = (control.clean(), control.out_of_recovery());
@@ -37,15 +39,15 @@ pub fn server_files(bytes: &[u8]) {
 }
 
 fn histories(text: &str, number: u64) {
-    let _ = target::last_switch(text);
-    let Ok(switches) = history::parse(text) else { return };
+    let _ = recovery_target::last_switch(text);
+    let Ok(switches) = timeline_history::parse(text) else { return };
     let (timeline, at) = (number as u32, Lsn(number << 24));
     let timelines = switches.len() as u32 + 1;
     let leader = Lineage { timeline: timelines, history: switches, ..Lineage::default() };
     let lefts =
         [Left::CleanPrimary { checkpoint: at }, Left::CrashedPrimary, Left::Standby { end: at }];
     for left in lefts {
-        let divergence = history::divergence(timeline, None, left, &leader);
+        let divergence = timeline_history::divergence(timeline, None, left, &leader);
         assert!(!divergence.because.is_empty(), "a verdict says why");
     }
 }
@@ -56,7 +58,7 @@ pub fn tool_output(bytes: &[u8]) {
     let (which, number) = (choices.below(4), choices.number());
     let text = super::text(choices.rest());
     match which {
-        0 => drop(progress::parse(&text)),
+        0 => drop(basebackup_progress::parse(&text)),
         1 => {
             let version = Version::of_program(&text);
             let _ = version.map(|version| (version.major(), version.to_string()));
@@ -85,7 +87,7 @@ pub fn settings(bytes: &[u8]) {
         0 => conninfos(&text),
         1 => rules(&text),
         2 => positions(&text),
-        3 => drop((quantity::bytes(&text), quantity::milliseconds(&text))),
+        3 => drop((units::bytes(&text), units::milliseconds(&text))),
         4 => drop(schedule::check(&text, number, "restart")),
         5 => drop((restart::version(&text), Version::parse(&text))),
         6 => names(&text),
@@ -119,7 +121,7 @@ fn rules(text: &str) {
     let own = hba::trust_lines("postgres", "replicator", &["10.0.0.1".to_owned()]);
     assert!(hba::unreadable(&own).is_empty(), "our own lines can be read");
     let login = Login { way: Way::Socket, database: None, user: text };
-    drop(hba_login::refusal(&lines, &login));
+    drop(login::refusal(&lines, &login));
 }
 
 fn positions(text: &str) {
@@ -136,7 +138,7 @@ fn names(text: &str) {
     assert!(slot.len() <= slot::NAME_LENGTH_MAX);
     assert!(slot.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'));
     let all: BTreeSet<String> = text.lines().map(str::to_owned).collect();
-    drop((sync_names::first_names(1, &all), sync_names::any_names(2, &all)));
+    drop((sync_standby_names::first_names(1, &all), sync_standby_names::any_names(2, &all)));
     let quoted = settings::quoted(text);
     assert!(quoted.starts_with('\'') && quoted.ends_with('\'') && !quoted.contains('\n'));
 }

@@ -13,8 +13,8 @@ use crate::host::{Host, key_of};
 use crate::network::addr_of;
 use crate::world::{World, newest};
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::command::Command;
-use surus_pure::consensus::group::Group;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::consensus::raft::group::Group;
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::machine::Flow;
 

@@ -7,7 +7,7 @@ use crate::host::Host;
 use crate::network::next_addr_of;
 use crate::world::World;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 
 /// The time after which the operator looks whether it is done, in ms.

@@ -13,7 +13,7 @@ use crate::postgres::ByHand;
 use crate::settings::Settings;
 use crate::situation::wall_clock;
 use crate::world::{World, newest};
-use surus_pure::cluster::command::Command;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{FailoverRequest, Order};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::flow::node::State;

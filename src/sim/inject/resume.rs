@@ -3,7 +3,7 @@ use serde_json::json;
 
 use crate::rest::CONFIG;
 use crate::world::World;
-use surus_pure::patroni::pause::{may_resume, second_primaries};
+use surus_pure::patroni::admin::pause::{may_resume, second_primaries};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 

@@ -6,7 +6,7 @@ use crate::data_directory::Data;
 use crate::host::Host;
 use crate::world::World;
 use surus_pure::cluster::Millis;
-use surus_pure::node::clearing::{Clearing, LEADER_MS_MAX};
+use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX};
 use surus_pure::operation::{Report, WipePermission};
 
 /// The time between two looks at a leader that does not accept writes yet, in ms.

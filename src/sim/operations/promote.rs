@@ -7,7 +7,7 @@ use crate::daemon::Work;
 use crate::event::HostEvent;
 use crate::host::Host;
 use crate::logical_slots::lead_on;
-use surus_pure::cluster::promotion::has_led_before;
+use surus_pure::cluster::failover::promotion_progress::has_led_before;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::operation::Report;

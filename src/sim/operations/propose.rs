@@ -8,12 +8,12 @@ use crate::event::DaemonEvent;
 use crate::host::Host;
 use crate::world::World;
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::command::Command;
-use surus_pure::cluster::readiness::Readiness;
-use surus_pure::cluster::received::receiver;
+use surus_pure::cluster::failover::readiness::Readiness;
+use surus_pure::cluster::failover::wal_received::receiver;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// Proposes a command, and again after a while: "no quorum" is no outcome.
 pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {

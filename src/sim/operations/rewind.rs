@@ -9,12 +9,12 @@ use crate::remote_site::REMOTE;
 use crate::replication::{answering, copy_of};
 use crate::wal::RECORD_BYTES;
 use crate::world::World;
-use surus_pure::cluster::command::Command;
-use surus_pure::cluster::loss::{Found, Loss, parted};
-use surus_pure::cluster::remote::leader_lacks_timeline;
+use surus_pure::cluster::failover::data_loss::{Found, Loss, parted};
+use surus_pure::cluster::standby::remote::leader_lacks_timeline;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::{Report, Source};
-use surus_pure::postgres::history::{
+use surus_pure::postgres::wal::timeline_history::{
     Divergence, Left, Lineage, divergence, namesake, wrote_beside,
 };
 

@@ -235,9 +235,9 @@ mod tests {
     use super::start::Dumped;
     use super::{play, settled, single_failures};
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-    use surus_pure::postgres::lsn::Lsn;
+    use surus_pure::postgres::wal::lsn::Lsn;
 
     /// Three members as a dump shows them; n1 leads, and n2 is far behind: among equals it would be next.
     fn dump() -> Value {

@@ -17,11 +17,11 @@ use crate::wal::{RECORD_BYTES, Wal};
 use crate::world::World;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::Dynamic;
-use surus_pure::consensus::founding::FoundingRecord;
 use surus_pure::consensus::lease::MARGIN_MS;
+use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::problem::{Problem, problem};
 
 /// Records that all members have in common.

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::ctl::client::{Client, base, listens, parse};
 use surus_pure::config::Config;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
 /// Another survivor, at whose REST address something listens.

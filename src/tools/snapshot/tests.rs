@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use super::*;
 use surus_pure::cluster::state::{ClusterState, Initialize, Member};
 use surus_pure::config::load;
-use surus_pure::postgres::history::Switch;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// It had counted the rows of the history, of which `max_timelines_history` keeps a few.
 #[test]

@@ -1,19 +1,19 @@
 //! Checks before anything is done: switchover, failover, reinitialize, restart conditions.
 use serde_json::{Value, json};
-use surus::pure::cluster::eligibility::{Candidate, Election};
 use surus::pure::cluster::facts::Phase;
-use surus::pure::cluster::rank::rank;
-use surus::pure::cluster::sql_facts::Slot;
+use surus::pure::cluster::facts::sql::Slot;
+use surus::pure::cluster::failover::eligibility::{Candidate, Election};
+use surus::pure::cluster::failover::rank::rank;
 use surus::pure::cluster::state::{Decision, FailoverRequest, Failsafe, Pause, Standby};
 use surus::pure::config::{Dynamic, SynchronousMode};
 use surus::pure::patroni::Answer;
-use surus::pure::patroni::pause::leader_that_is_down;
-use surus::pure::patroni::reinit::{self, Reinit};
-use surus::pure::patroni::restart::{self, Restart};
+use surus::pure::patroni::admin::pause::leader_that_is_down;
+use surus::pure::patroni::admin::reinit::{self, Reinit};
+use surus::pure::patroni::admin::restart::{self, Restart};
+use surus::pure::patroni::admin::switchover::{self, Accepted, Action, check, outcome};
 use surus::pure::patroni::standby;
-use surus::pure::patroni::switchover::{self, Accepted, Action, check, outcome};
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::PgState;
+use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::view::PeerView;
 
 use super::node::{LEADER_LSN, Node, leader, replica};

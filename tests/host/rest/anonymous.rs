@@ -159,7 +159,7 @@ fn a_configuration_without_secrets_is_read_without_a_password() {
 #[test]
 fn only_an_admin_reads_secrets_and_what_is_weak() {
     use surus::pure::config::{RestRole, RestUser};
-    use surus::pure::patroni::basic_auth;
+    use surus::pure::patroni::auth::basic;
     let mut node = leader();
     let roles = [RestRole::Viewer, RestRole::Operator, RestRole::Admin];
     let user = |role: RestRole| {
@@ -173,7 +173,7 @@ fn only_an_admin_reads_secrets_and_what_is_weak() {
     node.view.cluster.config = Some(json!({"standby_cluster": {"restore_command": command}}));
     let live = Live::start(node);
     for role in roles {
-        let login = basic_auth::header(&user(role).login);
+        let login = basic::header(&user(role).login);
         let get = |path: &str| {
             live.raw(&format!("GET {path} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n")).2
         };

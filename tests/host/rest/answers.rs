@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use surus::host::rest::handle::Request;
-use surus::pure::cluster::command::{Command, Outcome};
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::state::command::{Command, Outcome};
 use surus::pure::postgres::state::PgState;
 use surus::pure::problem::Problem;
 use surus::pure::view::View;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::pure::cluster::events::Event;
+use surus::pure::cluster::state::events::Event;
 use surus::pure::cluster::state::{Decision, HistoryRow};
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use super::live::Live;
 use super::node::{LOGIN, leader};

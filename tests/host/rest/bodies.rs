@@ -1,13 +1,13 @@
 //! Bodies compared as bytes with what Patroni answered.
 use serde_json::{Value, json};
-use surus::pure::cluster::sql_facts::Slot;
+use surus::pure::cluster::facts::sql::Slot;
 use surus::pure::cluster::state::{FailoverRequest, Failsafe, HistoryRow, Initialize};
 use surus::pure::config::{Dynamic, SynchronousMode};
 use surus::pure::dump::assemble;
-use surus::pure::patroni::json::dumps;
+use surus::pure::patroni::format::python_json::dumps;
 use surus::pure::patroni::{cluster, keys, metrics, status};
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::{PgState, Role};
+use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::view::{Promises, WatchdogView};
 
 use super::metrics::metric;

@@ -4,7 +4,7 @@ use surus::pure::cluster::facts::{Phase, RemoteFacts};
 use surus::pure::cluster::state::FailoverRequest;
 use surus::pure::config::SynchronousMode;
 use surus::pure::patroni::cluster;
-use surus::pure::patroni::json::dumps;
+use surus::pure::patroni::format::python_json::dumps;
 use surus::pure::postgres::state::PgState;
 
 use super::node::{LEADER_LSN, Node, leader, replica};
@@ -136,7 +136,7 @@ fn a_standby_cluster_shows_its_remote() {
     assert_eq!(own["problems"][0], "it is another cluster");
     assert_eq!(own["promotion_waits_for"], "the remote is being asked");
     let mut node = leader().standby_cluster();
-    assert!(surus::pure::patroni::probe::readiness(&node.snapshot(), &Vec::new()));
+    assert!(surus::pure::patroni::health::probe::readiness(&node.snapshot(), &Vec::new()));
     let remote = RemoteFacts {
         address: "remote:5432".into(),
         answered_by: Some("remote:5432".into()),
@@ -144,5 +144,5 @@ fn a_standby_cluster_shows_its_remote() {
         ..RemoteFacts::default()
     };
     node.facts().remote = Some(remote.into());
-    assert!(!surus::pure::patroni::probe::readiness(&node.snapshot(), &Vec::new()));
+    assert!(!surus::pure::patroni::health::probe::readiness(&node.snapshot(), &Vec::new()));
 }

@@ -1,12 +1,12 @@
 //! The health matrix: one row per situation of a node, one column per path.
 use serde_json::json;
 use surus::pure::cluster::NEVER;
-use surus::pure::cluster::sql_facts::SqlFailure;
+use surus::pure::cluster::facts::sql::SqlFailure;
 use surus::pure::cluster::state::{Lease, Pause, Purpose};
 use surus::pure::config::SynchronousMode;
-use surus::pure::patroni::{health, probe};
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::patroni::health::{self, probe};
 use surus::pure::postgres::state::{PgState, Role};
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use super::node::{LEADER_LSN, NOW, Node, leader, replica};
 

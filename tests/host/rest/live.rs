@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surus::host::rest::handle::Handle;
-use surus::pure::cluster::command::Outcome;
+use surus::pure::cluster::state::command::Outcome;
 use surus::pure::postgres::state::PgState;
 use tokio::sync::{mpsc, watch};
 

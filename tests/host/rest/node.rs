@@ -3,16 +3,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use surus::pure::cluster::facts::Phase;
+use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::sql_facts::{SqlFacts, Walsender};
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
 use surus::pure::config::{
     Config, Credentials, Ctl, Dynamic, HostPort, Log, PostgresSettings, Raft, RestApi, Secret,
     StandbyCluster, SynchronousMode, Tags, Watchdog,
 };
 use surus::pure::patroni::snapshot::Snapshot;
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::{PgState, Role};
+use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::view::{Heard, LeaseView, LocalView, RaftView, View};
 
 /// The boot clock at which everything here happens.

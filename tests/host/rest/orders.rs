@@ -1,8 +1,8 @@
 //! Orders that go through the log: what their operator is told when it has refused them, and when they are done.
 use serde_json::{Value, json};
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
 use surus::pure::cluster::state::{FailoverRequest, Pause};
-use surus::pure::cluster::tokens::{IssuedToken, TokenRole};
 use surus::pure::view::PeerView;
 
 use super::live::Live;

@@ -1,12 +1,12 @@
 //! The cluster that is walked, and the leader's look at it.
 use std::collections::BTreeMap;
 
+use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::sql_facts::{SqlFacts, Walsender};
 use surus::pure::cluster::state::Sync;
-use surus::pure::postgres::lsn::Lsn;
+use surus::pure::postgres::guc::sync_standby_names;
 use surus::pure::postgres::state::{PgState, Role as PgRole};
-use surus::pure::postgres::sync_names;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 use super::super::log::Log;
 
@@ -173,7 +173,7 @@ pub fn standby_facts(at: usize, standby: &Standby) -> Facts {
 impl Look {
     /// The leader's own facts, as the monitoring query has them.
     pub fn leader(&self) -> Facts {
-        let (_, waited) = sync_names::read(&self.names).unwrap_or_default();
+        let (_, waited) = sync_standby_names::read(&self.names).unwrap_or_default();
         let row = |(at, standby): (usize, &Standby)| Walsender {
             application_name: NAMES[at + 1].into(),
             state: "streaming".into(),

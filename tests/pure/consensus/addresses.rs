@@ -1,5 +1,5 @@
 //! Addresses and keys of members: who tells them, and which are believed.
-use surus::pure::cluster::node_key::NodeKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
 
 use super::*;
 

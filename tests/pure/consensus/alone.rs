@@ -1,8 +1,8 @@
 //! A node that no majority answers: after a start, in failsafe mode, and for good.
-use surus::pure::cluster::sql_facts::Slot;
+use surus::pure::cluster::facts::sql::Slot;
 use surus::pure::cluster::state::Sync;
-use surus::pure::consensus::log::MemoryLog;
-use surus::pure::consensus::quorum_loss::{last_state, recover};
+use surus::pure::consensus::raft::log::MemoryLog;
+use surus::pure::consensus::recovery::quorum_loss::{last_state, recover};
 
 use super::*;
 

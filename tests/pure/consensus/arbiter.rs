@@ -140,7 +140,7 @@ fn a_configuration_that_is_too_long_is_refused_at_once() {
 #[test]
 fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
     let order = || {
-        let key = surus::pure::cluster::node_key::NodeKey([7; 32]);
+        let key = surus::pure::cluster::membership::node_key::NodeKey([7; 32]);
         Input::Propose { ticket: 40, command: Command::RevokeToken { key } }
     };
     let mut net = Net::new(3);

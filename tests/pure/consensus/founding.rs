@@ -1,7 +1,7 @@
 //! The way into the first cluster, or into one that is there.
 use std::convert::Infallible;
 
-use surus::pure::consensus::founding::HeardOf;
+use surus::pure::consensus::membership::founding::HeardOf;
 
 use super::*;
 

@@ -12,18 +12,18 @@ mod votes;
 
 use std::collections::{BTreeSet, VecDeque};
 
-use surus::pure::cluster::command::Command;
+use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::sql_facts::SqlFacts;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::state::{FailoverRequest, Member};
 use surus::pure::config::POLL_MS_MAX;
 use surus::pure::consensus::Consensus;
 use surus::pure::consensus::event::ConsensusEvent;
-use surus::pure::consensus::founding::FoundingRecord;
 use surus::pure::consensus::io::{Input, Options, Output, Proposal};
+use surus::pure::consensus::membership::founding::FoundingRecord;
 use surus::pure::consensus::message::{FoundingStatus, Greeting, Named, PeerMessage};
-use surus::pure::postgres::lsn::Lsn;
 use surus::pure::postgres::state::PgState;
+use surus::pure::postgres::wal::lsn::Lsn;
 
 struct Net {
     cores: Vec<Consensus>,

@@ -1,6 +1,6 @@
 //! A node that a token lets in: the entry that admits it spends the token.
-use surus::pure::cluster::node_key::NodeKey;
-use surus::pure::cluster::tokens::{IssuedToken, TokenRole};
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
 
 use super::*;
 

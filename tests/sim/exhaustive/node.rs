@@ -3,13 +3,13 @@
 use serde_json::json;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
-use surus::pure::consensus::founding::FoundingRecord;
+use surus::pure::consensus::membership::founding::FoundingRecord;
 use surus::pure::flow::node::Node as NodeFlow;
 use surus::pure::machine::any::JournalEntry;
 use surus::pure::machine::stack::Run;
 use surus::pure::machine::{Flow, Machine, Record};
 use surus::pure::operation::{Inspection, Source};
-use surus::pure::postgres::sync_names::first_names;
+use surus::pure::postgres::guc::sync_standby_names::first_names;
 use surus::sim::data_directory::{Cluster, Data};
 use surus::sim::disk::DurableLog;
 use surus::sim::event::Event;

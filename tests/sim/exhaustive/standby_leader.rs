@@ -1,8 +1,8 @@
 //! At every place of the standby leader's machine, however it came there, one more thing happens: to the other site,
 //! to the leader, or the order comes that promotes this site.
 use serde_json::{Value, json};
-use surus::pure::cluster::command::Command;
 use surus::pure::cluster::state::FailoverRequest;
+use surus::pure::cluster::state::command::Command;
 use surus::pure::consensus::io::Input;
 use surus::pure::flow::standby_leader::StandbyLeader;
 use surus::pure::machine::Flow;

@@ -2,10 +2,10 @@ use std::path::Path;
 
 use super::*;
 use crate::consensus::KEYS_WRITTEN;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::{Bootstrap, load};
 use surus_pure::consensus::message::FoundingStatus;
-use surus_pure::consensus::saved::Voucher;
+use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
 /// Those of a node whose log lies in this directory.
 fn parts(place: &Path) -> Parts {

@@ -9,7 +9,7 @@ use crate::node::{NodeContext, config_files, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::change::{Change, change};
+use surus_pure::config::reload_diff::{Change, change};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::problem::Problem;
 

@@ -16,12 +16,12 @@ use crate::node::diagnostics::host;
 use crate::node::health::remote_monitor;
 use crate::os::clock;
 use crate::rest::handle::{Request, propose_wait_ms};
-use surus_pure::cluster::command::{Command, Outcome};
 use surus_pure::cluster::state::FailoverRequest;
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
 use surus_pure::dump;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::restart::STARTED;
+use surus_pure::patroni::admin::restart::STARTED;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 

@@ -92,7 +92,7 @@ fn names(timelines: &[u32]) -> String {
 mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[actix::test]
     async fn a_leader_above_the_first_timeline_offers_histories() {

@@ -10,8 +10,8 @@ use crate::postgres::recovery::timelines::Archiving;
 use crate::postgres::wal::archive_pending::{Handed, Originals};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::postgres::recovery::setting_in;
-use surus_pure::postgres::settings::parameter_text;
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
 

@@ -11,7 +11,7 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use surus_pure::config::{HostPort, overridden};
 use surus_pure::operation::Source;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
 

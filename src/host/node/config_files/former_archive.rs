@@ -2,8 +2,8 @@
 use super::control;
 use crate::node::NodeContext;
 use crate::postgres::Server;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 pub(super) const RESTORE_COMMAND: &str = "restore_command";
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::postgres::state::PgState;
 
     #[actix::test]

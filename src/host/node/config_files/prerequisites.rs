@@ -2,7 +2,7 @@
 //! certificate, memory. A running server goes on, and the next start of each node would fail.
 use crate::node::NodeContext;
 use crate::postgres::Server;
-use surus_pure::postgres::settings::Parameters;
+use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
 
 /// Settings that name libraries, and what PostgreSQL does where one of them is missing.

@@ -3,9 +3,9 @@ use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use surus_pure::config::CustomMethod;
+use surus_pure::postgres::guc::recovery::{self, Restored};
+use surus_pure::postgres::guc::settings::{conf_settings, raised_arguments};
 use surus_pure::postgres::hba::trusting;
-use surus_pure::postgres::recovery::{self, Restored};
-use surus_pure::postgres::settings::{conf_settings, raised_arguments};
 use surus_pure::problem::Problem;
 
 /// Recovery settings of this method's restore. A target that its program has set counts as one that is to be kept; a

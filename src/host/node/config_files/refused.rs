@@ -5,9 +5,9 @@ use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Refusal, Subject, Verdict};
-use surus_pure::postgres::entries::{Entry, Kind};
+use surus_pure::postgres::guc::entries::{Entry, Kind};
+use surus_pure::postgres::guc::settings::{Parameters, raise};
 use surus_pure::postgres::hba::{file_text, is_ours};
-use surus_pure::postgres::settings::{Parameters, raise};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
@@ -130,7 +130,7 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::postgres::conf::validate::Scope;
     use crate::postgres::testing::answering;
-    use surus_pure::postgres::entries::of_rules;
+    use surus_pure::postgres::guc::entries::of_rules;
 
     async fn written(node: &MadeUp, lines: &[String]) -> Option<String> {
         node.install_programs();

@@ -8,11 +8,11 @@ use super::*;
 use crate::node::testing::MadeUp;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
+use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::hba::file_text;
-use surus_pure::postgres::slot_state;
 use surus_pure::postgres::state::PgState;
 
 fn node(more: &str) -> MadeUp {

@@ -7,7 +7,7 @@ use crate::node::maintenance::patroni_dynamic_json::CACHE;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::config::{Dynamic, SynchronousMode};
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 const NAMES: &str = "synchronous_standby_names";

@@ -3,7 +3,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 
 /// Programs that promote, restart or copy a PostgreSQL by themselves.
 const MANAGERS: [&str; 5] = ["pacemakerd", "patroni", "pg_autoctl", "repmgrd", "stolon-keeper"];

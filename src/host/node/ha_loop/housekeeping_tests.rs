@@ -8,8 +8,8 @@ use crate::guard::{Guard, GuardHandle};
 use crate::node::diagnostics::certificate_expiry::Warned;
 use crate::node::flow_actor::FlowActor;
 use crate::node::testing::{MadeUp, within};
+use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::cluster::slots::Orphans;
-use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
 use surus_pure::flow::node::State;
 use surus_pure::postgres::state::Role;
 

@@ -3,7 +3,7 @@ use serde_json::json;
 
 use super::*;
 use crate::node::testing::MadeUp;
-use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::state::Pause;
 
 /// An operator who has paused, or restarted PostgreSQL since, does not expect it any more.

@@ -6,13 +6,13 @@ use crate::node::testing::{MadeUp, within};
 use crate::postgres::testing::{Process, listening};
 use actix::AsyncContext;
 use serde_json::json;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::{FailoverRequest, Pause};
 use surus_pure::config;
 use surus_pure::flow::node::State;
 use surus_pure::node::situation::LeaseStatus;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{Heard, PeerView};
 
 /// True when the housekeeping runs within this time.

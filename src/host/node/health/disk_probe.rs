@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::node::health::hang_detector::STEP;
     use crate::node::testing::{MadeUp, within};
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     /// Without a flush it would end in memory, however the disk is. /dev/null takes any write, and refuses a flush.
     #[actix::test]

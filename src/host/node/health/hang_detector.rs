@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::os::clock;
-use surus_pure::cluster::promotion::hangs_since;
+use surus_pure::cluster::failover::promotion_progress::hangs_since;
 use surus_pure::consensus::io::Input;
 
 /// Pause between two looks at an answer that has not come.

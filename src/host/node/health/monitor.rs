@@ -19,13 +19,13 @@ use crate::os::procfs::blocking;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use crate::postgres::replication::status::Monitor;
-use surus_pure::cluster::reception::shared_position;
-use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
+use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
-use surus_pure::postgres::history::Switch;
-use surus_pure::postgres::session_options::question_ms;
+use surus_pure::postgres::guc::session_options::question_ms;
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::wal::timeline_history::Switch;
 
 pub use pending_restart::{keep_pending_restart, pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};

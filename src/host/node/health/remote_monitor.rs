@@ -10,7 +10,7 @@ use crate::node::standby::source;
 use crate::postgres::Server;
 use crate::postgres::replication::identify_system::Probe;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::remote::{RemoteRelation, SLOT_LOOKS};
+use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_LOOKS};
 use surus_pure::config::{HostPort, StandbyCluster};
 use surus_pure::operation::Source;
 use surus_pure::postgres::state::Role;

@@ -5,9 +5,9 @@ use crate::guard::deadline::lock;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::datadir::copy_id::Beside;
-use surus_pure::cluster::sql_facts::ANY_TIMELINE;
+use surus_pure::cluster::facts::sql::ANY_TIMELINE;
 use surus_pure::cluster::state::CopyId;
-use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 /// Remembers a PostgreSQL that accepts writes here without a lease; call it after each poll.
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::guard::GuardHandle;
     use crate::node::testing::MadeUp;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::Node;
     use surus_pure::machine::Machine;
 

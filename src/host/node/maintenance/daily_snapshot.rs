@@ -18,7 +18,7 @@ use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
 use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
-use surus_pure::consensus::saved::{Saved, SnapshotKey};
+use surus_pure::consensus::recovery::snapshot_file::{Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Their directory in `raft.data_dir`.

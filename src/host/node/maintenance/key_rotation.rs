@@ -65,7 +65,7 @@ fn since(note: &Path, key: &str, now_s: u64) -> io::Result<u64> {
 mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
-    use surus_pure::cluster::node_key::NodeKey;
+    use surus_pure::cluster::membership::node_key::NodeKey;
     use surus_pure::cluster::state::Member;
 
     /// Spec: SEC-15.

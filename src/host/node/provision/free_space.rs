@@ -10,9 +10,9 @@ use crate::postgres::datadir::free_space::size_of;
 use crate::postgres::provision::rewind_space::source_files;
 use crate::postgres::wal::prune::wal_of;
 use surus_pure::cluster::facts::Phase;
-use surus_pure::cluster::loss::parted;
+use surus_pure::cluster::failover::data_loss::parted;
 use surus_pure::operation::{Source, WipePermission};
-use surus_pure::postgres::history::Lineage;
+use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
 /// Checks the room for a copy of this source. Present data that is removed for it counts as free.
@@ -159,8 +159,8 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::postgres::testing::{answering, control_data, write_segment};
     use surus_pure::flow::node::State;
-    use surus_pure::postgres::history::Switch;
-    use surus_pure::postgres::lsn::Lsn;
+    use surus_pure::postgres::wal::lsn::Lsn;
+    use surus_pure::postgres::wal::timeline_history::Switch;
 
     const LOGINS: &str = "  authentication: {superuser: {username: boss, sslmode: disable}, \
         replication: {username: rep}}\n";

@@ -5,7 +5,7 @@ use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::slots::logical;
 use crate::os::clock;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::node::slots::{Node, Slots};
 
 /// Creates, moves and drops the slots of this node, with the housekeeping.
@@ -91,10 +91,10 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::postgres::testing::telling;
     use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::facts::sql::Slot;
     use surus_pure::cluster::slots::Orphans;
-    use surus_pure::cluster::sql_facts::Slot;
     use surus_pure::cluster::state::Pause;
-    use surus_pure::postgres::lsn::Lsn;
+    use surus_pure::postgres::wal::lsn::Lsn;
 
     /// The operator sees to them alone.
     #[actix::test]

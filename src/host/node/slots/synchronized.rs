@@ -2,7 +2,7 @@
 //! `synchronized_standby_slots`, which exists from PostgreSQL 17 on.
 use crate::node::NodeContext;
 use crate::node::config_files::{self, AWAITED_SLOTS};
-use surus_pure::cluster::slots::awaited::awaited_slots;
+use surus_pure::cluster::slots::synchronized::awaited_slots;
 use surus_pure::problem::Problem;
 
 /// Has the leader's consumers wait for the standbys that may follow it now, with the housekeeping.
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
+    use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
     use surus_pure::flow::node::State;
 
     /// Without it a consumer would wait for ever for a standby that is away.

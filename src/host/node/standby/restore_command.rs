@@ -13,7 +13,7 @@ use crate::postgres::postmaster::start::Ready;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::operation::{Source, StopMode};
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::Problem;
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::node::standby::streaming_check::ADVISED_LIMIT_S;
     use crate::node::testing::MadeUp;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
     /// A standby cluster may have its newest WAL there alone; so may a copy that was made without a leader.

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
     use crate::postgres::testing::Process;
-    use surus_pure::cluster::sql_facts::SqlFacts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
     #[actix::test]

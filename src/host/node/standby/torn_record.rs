@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::os::clock;
 use surus_pure::node::torn_record::{ForkWatch, suspect_position};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Interval between two checks.

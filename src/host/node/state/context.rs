@@ -28,7 +28,7 @@ use surus_pure::cluster::state::Member;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective};
 use surus_pure::consensus::io::Input;
-use surus_pure::node::known::Flows;
+use surus_pure::node::running_flows::Flows;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, MachineView, Reports, View};

@@ -13,20 +13,20 @@ use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::Beside;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::poll_sequence::PollSequence;
+use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
-use surus_pure::cluster::poll_sequence::PollSequence;
-use surus_pure::cluster::reception::Reception;
+use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::slots::Orphans;
-use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::flow::node::State;
 use surus_pure::node::status;
-use surus_pure::postgres::history::Switch;
-use surus_pure::postgres::lsn::Lsn;
-use surus_pure::postgres::settings::Parameters;
+use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
+use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::state::{PgState, Role};
-use surus_pure::postgres::target::RecoveryProgress;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// State of the local PostgreSQL as last observed, and notes of the node on its own work.
 #[derive(Default)]

@@ -3,7 +3,7 @@ use crate::node::testing::MadeUp;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::MachineView;
 
 #[test]

@@ -7,7 +7,7 @@ use crate::guard::Guard;
 use crate::node::testing::MadeUp;
 use crate::os::clock;
 use crate::postgres::testing::control_data;
-use surus_pure::postgres::recovery::Restored;
+use surus_pure::postgres::guc::recovery::Restored;
 
 /// A node that creates its cluster by the method `pitr`, which runs the program `restore`.
 fn restoring() -> MadeUp {

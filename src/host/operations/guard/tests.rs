@@ -5,7 +5,7 @@ use crate::guard::GuardHandle;
 use crate::node::testing::{MadeUp, within};
 use crate::node::watchdog::keep_watchdog;
 use crate::postgres::testing::Process;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;
 

@@ -5,10 +5,10 @@ use super::*;
 use crate::guard::Guard;
 use crate::node::testing::MadeUp;
 use crate::postgres::testing::{Process, answering, facts, serving};
-use surus_pure::cluster::node_key::NodeKey;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::Sync;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 
 /// It was taken for one without a guard: PostgreSQL was stopped, and the lease given back.
 #[actix::test]

@@ -13,7 +13,7 @@ use crate::os::procfs;
 use crate::postgres::datadir::inspect::COPIED;
 use crate::postgres::testing::{Process, answering, install};
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::flow::node::Node;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::{Machine, Record};

@@ -4,7 +4,7 @@ use super::*;
 use crate::node::testing::MadeUp;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// True where the member n2, whose PostgreSQL has answered so, has another history than this node's.
 async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {

@@ -4,11 +4,11 @@ use super::*;
 use crate::node::testing::MadeUp;
 use crate::postgres::testing::{answering, control_data, telling};
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A leader that was rewound never gets it, and a replica would wait for ever.
 #[actix::test]

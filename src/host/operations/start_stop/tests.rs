@@ -11,7 +11,7 @@ use crate::operations::promote::restart::{restart_with_archive, restart_without_
 use crate::os::clock;
 use crate::postgres::datadir::inspect::{COPIED, STARTED};
 use crate::postgres::testing::{Process, answering, telling};
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::operation::Source;
 

@@ -5,7 +5,7 @@ use super::super::hello::Hello;
 use super::super::queue::Queue;
 use super::super::{Frame, Peers};
 use super::*;
-use surus_pure::cluster::known_keys::KnownKeys;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::HostPort;
 
 /// A connection from a member's host that greeted with this raft id.

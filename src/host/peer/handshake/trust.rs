@@ -3,8 +3,8 @@ use super::{Failure, Greeting, Side};
 use crate::os::clock;
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
 use crate::peer::identity::{Own, Session, Shown, is_signed};
-use surus_pure::cluster::known_keys::KnownKeys;
-use surus_pure::cluster::node_key::NodeKey;
+use surus_pure::cluster::membership::known_keys::KnownKeys;
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::JoinToken;
 use surus_pure::problem::{Problem, problem};
 

@@ -26,7 +26,7 @@ use crate::tls::libpq::{self, SslMode, keyword};
 use surus_pure::postgres::connection_security::{
     negotiates_directly, refused_in_own_sessions, sslmode,
 };
-use surus_pure::postgres::postmaster_pid;
+use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::problem::{ResultExt, problem};
 
 /// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.

@@ -7,7 +7,7 @@ use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 use super::connect;
 use super::error::{Refusal, told};
 use crate::postgres::Connection;
-use surus_pure::postgres::session_options::{
+use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
 };
 use surus_pure::problem::{Problem, problem};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
 use crate::postgres::Server;
-use surus_pure::postgres::recovery::{setting_in, without, without_recovery};
-use surus_pure::postgres::settings::quoted;
+use surus_pure::postgres::guc::recovery::{setting_in, without, without_recovery};
+use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Configuration files to start with.

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::os::io_uring;
 use crate::postgres::Server;
 use crate::postgres::datadir::tls_files::inside;
-use surus_pure::config::scalar::{parse_bool, parse_int};
-use surus_pure::postgres::settings::{Parameters, directories};
+use surus_pure::config::value::scalar::{parse_bool, parse_int};
+use surus_pure::postgres::guc::settings::{Parameters, directories};
 
 /// Files that a server with `ssl` reads. It does not start without one that is named.
 const TLS_FILES: [&str; 4] = ["ssl_cert_file", KEY, "ssl_ca_file", "ssl_crl_file"];

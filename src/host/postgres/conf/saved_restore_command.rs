@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 const NAME: &str = "restore_command";

@@ -12,9 +12,9 @@ use std::path::Path;
 
 use crate::log::redact;
 use crate::postgres::Server;
-use surus_pure::postgres::entries::{Entry, Kind, of_settings};
-use surus_pure::postgres::owned::is_on_command_line;
-use surus_pure::postgres::settings::Parameters;
+use surus_pure::postgres::guc::entries::{Entry, Kind, of_settings};
+use surus_pure::postgres::guc::managed::is_on_command_line;
+use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
 use trial::{Step, Trial};
 

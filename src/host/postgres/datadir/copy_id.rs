@@ -8,7 +8,7 @@ use crate::os::procfs::blocking;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
 use surus_pure::cluster::state::CopyId;
-use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 const FILE: &str = "surus.copy";

@@ -7,9 +7,9 @@ use crate::postgres::process::backends::{DirId, Place};
 use crate::postgres::process::command::quoted;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::postgres::backup_label::{self, BackupLabel};
-use surus_pure::postgres::control::{self, Control};
-use surus_pure::postgres::postmaster_pid::{self, PostmasterPid};
+use surus_pure::postgres::format::backup_label::{self, BackupLabel};
+use surus_pure::postgres::format::controldata::{self, Control};
+use surus_pure::postgres::format::postmaster_pid::{self, PostmasterPid};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Words of pg_controldata about a control file that PostgreSQL refuses to start with. It goes on to print what
@@ -127,7 +127,7 @@ impl Server {
             0 if output.stdout.contains(DAMAGED) || said.contains(DAMAGED) => {
                 return Ok(Err("the control file is damaged: its checksum is wrong".into()));
             }
-            0 => return Ok(control::parse(&output.stdout)),
+            0 => return Ok(controldata::parse(&output.stdout)),
             signal if signal < 0 => return Err(problem!("pg_controldata was killed{said}")),
             _ => {}
         }

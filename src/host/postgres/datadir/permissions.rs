@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::tls_files::inside;
 use crate::postgres::Server;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 
 /// What PostgreSQL refuses for its data directory: that the group may write, or others do anything.
 const DIRECTORY_REFUSED: u32 = 0o027;

@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
     use crate::postgres::testing::{control_data, with_programs};
-    use surus_pure::postgres::lsn::Lsn;
+    use surus_pure::postgres::wal::lsn::Lsn;
 
     const SEGMENT: &str = "000000010000000000000001";
     const TABLE: &str = "PG_15_202209061/1";

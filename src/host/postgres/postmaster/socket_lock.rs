@@ -9,8 +9,8 @@ use rustix::process::{Pid, test_kill_process};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::process::backends::is_server;
-use surus_pure::postgres::postmaster_pid;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::format::postmaster_pid;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 /// Default directories of the socket: PostgreSQL's own and Debian's.

@@ -21,9 +21,9 @@ use crate::postgres::client::session::Session;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::datadir::inspect::Presence;
 use crate::postgres::process::pidfd::Hold;
-use surus_pure::postgres::postmaster_pid::Status;
-use surus_pure::postgres::recovery::setting_in;
-use surus_pure::postgres::settings::directories;
+use surus_pure::postgres::format::postmaster_pid::Status;
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::postgres::guc::settings::directories;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The state in which a start counts as done.

@@ -12,9 +12,9 @@ use crate::postgres::process::backends::is_server;
 use crate::postgres::process::command::Program;
 use crate::postgres::process::pidfd::Hold;
 use surus_pure::operation::StopMode;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::archive_words;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// State of a stopped cluster by its control file; all defaults where that cannot be read.

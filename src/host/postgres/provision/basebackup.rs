@@ -11,9 +11,9 @@ use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::{STAGING, make_data_dir};
 use crate::postgres::process::command::{Output, Stream};
 use crate::postgres::{Server, TOOL_TIMEOUT};
-use surus_pure::config::option::BASEBACKUP_FORBIDDEN;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::progress;
+use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
+use surus_pure::postgres::format::basebackup_progress;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 
@@ -73,7 +73,7 @@ impl Server {
         blocking(move || server.note_tablespaces(&there, &mapped_by, major)).await??;
         let mut meter = Meter::default();
         let copied = program
-            .run_with(&mut |stream, line| match progress::parse(line) {
+            .run_with(&mut |stream, line| match basebackup_progress::parse(line) {
                 Some(seen) if stream == Stream::Stderr => {
                     let read = meter.read(seen.bytes_done, seen.bytes_total);
                     on_news(News::Bytes(CopyProgress { is_received: seen.is_received(), ..read }));

@@ -7,7 +7,7 @@ use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
 use crate::postgres::process::command::{Output, Program};
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
 use crate::tls::libpq::keyword;
-use surus_pure::config::option::INITDB_FORBIDDEN;
+use surus_pure::config::value::tool_options::INITDB_FORBIDDEN;
 use surus_pure::config::{CustomMethod, Secret};
 use surus_pure::postgres::conninfo::conninfo;
 use surus_pure::problem::{Problem, problem};

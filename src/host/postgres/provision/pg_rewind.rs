@@ -9,8 +9,8 @@ use crate::postgres::datadir::staging::flush_reports_losses;
 use crate::postgres::process::command::Program;
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{Server, TOOL_TIMEOUT};
-use surus_pure::config::option::REWIND_FORBIDDEN;
-use surus_pure::postgres::session_options::{NO_IDLE_TIMEOUT, tool_options};
+use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
+use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 

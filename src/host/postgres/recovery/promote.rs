@@ -11,8 +11,8 @@ use crate::postgres::Server;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::process::pidfd::Hold;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Pause between two polls of a server that leaves recovery.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
 use crate::postgres::Server;
-use surus_pure::cluster::promotion::has_begun;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::cluster::failover::promotion_progress::has_begun;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Pause between two polls.

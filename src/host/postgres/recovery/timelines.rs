@@ -14,10 +14,12 @@ use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::wal::archiver::ArchiveState;
-use surus_pure::postgres::backup_label::BackupLabel;
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::history::{self, Left, Lineage, NO_WAY, before, divergence, is_no_way};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::format::backup_label::BackupLabel;
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::{
+    self, Left, Lineage, NO_WAY, before, divergence, is_no_way,
+};
 use surus_pure::problem::{Problem, problem};
 
 /// Numbers below the leader's that are offered to the archive after a promotion, at most.
@@ -126,7 +128,9 @@ impl Server {
         };
         for entry in entries {
             let name = entry.map_err(wrong)?.file_name();
-            let Some(number) = name.to_str().and_then(history::file_number) else { continue };
+            let Some(number) = name.to_str().and_then(timeline_history::file_number) else {
+                continue;
+            };
             found.push((number, self.files().read(&file(&dir, number))?.unwrap_or_default()));
         }
         Ok(found)
@@ -143,7 +147,8 @@ impl Server {
         let own = control.timeline.max(control.min_recovery_timeline);
         let newest = known.max_by_key(|(number, _)| *number).filter(|(number, _)| *number > own);
         let Some((timeline, text)) = newest else { return Ok(false) };
-        let way = Lineage { timeline, history: history::parse(&text)?, ..Lineage::default() };
+        let way =
+            Lineage { timeline, history: timeline_history::parse(&text)?, ..Lineage::default() };
         let leaves = |timeline, left| divergence(timeline, None, left, &way).yes;
         let checkpoint = label.map_or(control.checkpoint, |label| label.checkpoint);
         let begins_on = label.and_then(|label| label.timeline).unwrap_or(control.timeline);
@@ -161,7 +166,7 @@ impl Server {
     ) -> Result<Passage, Problem> {
         self.withdraw_left().await?;
         let Some(own) = self.look_at_history(timeline).await? else { return Ok(Passage::Lost) };
-        let parents = history::parse(&own)?;
+        let parents = timeline_history::parse(&own)?;
         for first in (2..timeline).step_by(FILLED_AT_ONCE as usize) {
             let numbers = first..timeline.min(first + FILLED_AT_ONCE);
             let (server, way) = (self.clone(), own.clone());
@@ -212,7 +217,7 @@ impl Server {
         if self.history_text(timeline)?.as_deref() != Some(own) {
             return Ok(());
         }
-        let parents = history::parse(own)?;
+        let parents = timeline_history::parse(own)?;
         let files = self.files();
         for number in numbers {
             if files.is_there(&file(&self.wal_dir(), number))? {

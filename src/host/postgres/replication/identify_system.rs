@@ -12,8 +12,10 @@ use crate::postgres::client::session::identifier;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::provision::basebackup::Remote;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::postgres::history::{self, Divergence, Left, Lineage, Switch, divergence};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::{
+    self, Divergence, Left, Lineage, Switch, divergence,
+};
 use surus_pure::problem::{Problem, problem};
 
 /// SQLSTATEs: words may be in any language, codes are the same in all.
@@ -35,7 +37,7 @@ impl Server {
             let question = format!("TIMELINE_HISTORY {}", lineage.timeline);
             let answer = self.ask(from, &question).run().await?.stdout;
             let (_, text) = answer.split_once('|').ok_or("the timeline history has no content")?;
-            lineage.history = history::parse(text)?;
+            lineage.history = timeline_history::parse(text)?;
         }
         Ok(lineage)
     }
@@ -128,7 +130,7 @@ impl Server {
             {
                 let way = self.own_history(timeline)?.unwrap_or_default();
                 let by_hand = seen_on == Some(timeline) && !has_led(timeline, &way);
-                Ok(history::wrote_beside(timeline, Left::CrashedPrimary, by_hand, leader))
+                Ok(timeline_history::wrote_beside(timeline, Left::CrashedPrimary, by_hand, leader))
             }
             _ => Ok(None),
         }
@@ -138,13 +140,13 @@ impl Server {
     /// that streams it does not notice; the text says how they differ.
     pub async fn namesake(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
         let timeline = self.control().await?.position().0;
-        Ok(history::namesake(timeline, self.own_history(timeline)?.as_deref(), leader))
+        Ok(timeline_history::namesake(timeline, self.own_history(timeline)?.as_deref(), leader))
     }
 
     /// Parents of `timeline` by its history file; `None` where that is absent.
     pub fn own_history(&self, timeline: u32) -> Result<Option<Vec<Switch>>, Problem> {
         let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
-        self.files().read(&file)?.map(|text| history::parse(&text)).transpose()
+        self.files().read(&file)?.map(|text| timeline_history::parse(&text)).transpose()
     }
 
     fn ask(&self, from: &Remote, question: &str) -> Program {

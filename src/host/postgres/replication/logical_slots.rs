@@ -17,10 +17,10 @@ use crate::postgres::client::session::{Session, literal};
 use crate::postgres::{Connection, TOOL_TIMEOUT};
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
-use surus_pure::postgres::lsn::Lsn;
-use surus_pure::postgres::slot_state::{self, SlotState};
+use surus_pure::postgres::format::slot_state::{self, SlotState};
 use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::wal::file_name;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 const NAME: &str = "Surus slots";

@@ -3,7 +3,7 @@
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::cluster::slots::Step;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Outcome of a request for slots.

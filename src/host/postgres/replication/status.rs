@@ -8,8 +8,8 @@ use tokio_postgres::SimpleQueryRow;
 use crate::postgres::Connection;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
-use surus_pure::cluster::sql_facts::{Slot, SqlFacts, Walsender};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// One statement for PostgreSQL 13 to 18. Functions that recovery forbids stand behind a CASE. Once

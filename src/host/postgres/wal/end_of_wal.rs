@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::{Server, TOOL_TIMEOUT};
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 

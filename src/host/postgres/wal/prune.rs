@@ -11,9 +11,9 @@ use rustix::fs::statvfs;
 
 use crate::postgres::client::session::Session;
 use crate::postgres::{Connection, Server};
-use surus_pure::postgres::control::Control;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Size of a segment unless initdb was told another one.

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::node::torn_record::Fork;
-use surus_pure::postgres::history;
-use surus_pure::postgres::lsn::Lsn;
 use surus_pure::postgres::wal;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
@@ -40,8 +40,8 @@ impl Server {
         let files = self.files().entries(&self.data_dir.join("pg_wal"))?;
         for path in files.iter().rev() {
             let name = path.file_name().and_then(|name| name.to_str());
-            let Some(timeline) = name.and_then(history::file_number) else { continue };
-            let switches = history::parse(&self.files().read(path)?.unwrap_or_default())?;
+            let Some(timeline) = name.and_then(timeline_history::file_number) else { continue };
+            let switches = timeline_history::parse(&self.files().read(path)?.unwrap_or_default())?;
             // The history of a skipped timeline is empty.
             if !switches.is_empty() {
                 return Ok(Fork::at(position, timeline, &switches));
@@ -120,7 +120,7 @@ mod tests {
             let (old, new) = (file("000000010000000000000003"), file("000000030000000000000003"));
             let at = Lsn(3 * SEGMENT_BYTES + offset as u64);
             fs::write(file("00000003.history"), format!("1\t{at}\tpromoted\n")).expect("written");
-            fs::write(file("00000004.history"), history::NO_WAY).expect("written");
+            fs::write(file("00000004.history"), timeline_history::NO_WAY).expect("written");
             assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
             let fork = server.switch_at(at).expect("it is readable").expect("a switch");
             assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "no segment");

@@ -16,9 +16,9 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::server::unix_socket::{self, Local};
 use crate::rest::{Certified, Encrypted, current};
-use surus_pure::config::network::Network;
+use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
-use surus_pure::patroni::basic_auth::{self, Refusal};
+use surus_pure::patroni::auth::basic::{self, Refusal};
 
 const FROM_AFAR: &str = "without restapi.authentication changes are taken from this host and the \
     members alone, and through no proxy; set it, or restapi.allowlist";
@@ -182,7 +182,7 @@ async fn prove(request: &HttpRequest, restapi: &RestApi, handle: &Handle) -> Res
     if is_closed {
         return Err(Reply::text(429, "too many wrong passwords from this address; wait a minute"));
     }
-    let refusal = match basic_auth::who(received, restapi.logins()) {
+    let refusal = match basic::who(received, restapi.logins()) {
         Ok((login, role)) => return Ok(Asker { name: login.username.clone(), role }),
         Err(refusal) => refusal,
     };

@@ -13,8 +13,8 @@ use crate::os::rng::random_id;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::{changed, segment, snapshot};
-use surus_pure::cluster::command::{Command, Outcome};
-use surus_pure::cluster::events::{Event, Operator};
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::events::{Event, Operator};
 use surus_pure::patroni::events;
 
 /// The part of a request's body that changes something, as its handler read it.

@@ -4,9 +4,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::log::{self, Queue};
-use surus_pure::cluster::events::Event;
+use surus_pure::cluster::state::events::Event;
 use surus_pure::config::Config;
-use surus_pure::patroni::{events, json};
+use surus_pure::patroni::events;
+use surus_pure::patroni::format::python_json;
 
 const NAME: &str = "audit.jsonl";
 /// Longest file; one of before is kept beside it.
@@ -51,7 +52,7 @@ impl Refused {
             if left_out > 0 {
                 row["left_out_before"] = left_out.into();
             }
-            file.put(format!("{}\n", json::dumps(&row)).as_bytes());
+            file.put(format!("{}\n", python_json::dumps(&row)).as_bytes());
         }
     }
 }

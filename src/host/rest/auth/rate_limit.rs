@@ -16,7 +16,7 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::segment;
 use crate::rest::server::connection_limit::network_of;
-use surus_pure::patroni::rights::depends_on_login;
+use surus_pure::patroni::auth::roles::depends_on_login;
 
 /// Limit for one address, or for one network of IPv6: of health checks, and of all else.
 const MAX: u32 = 100;

@@ -14,12 +14,14 @@ use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::cluster::command::{Command, Outcome};
-use surus_pure::cluster::merge::difference;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::config_patch::difference;
 use surus_pure::config::RestRole;
 use surus_pure::config::redact::redacted;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::{Answer, dynamic, logins, pause, reinit, restart, rights, standby};
+use surus_pure::patroni::admin::{config, hba_check, pause, reinit, restart};
+use surus_pure::patroni::auth::roles;
+use surus_pure::patroni::{Answer, standby};
 use surus_pure::problem::{Problem, problem};
 use surus_pure::view::View;
 
@@ -76,19 +78,19 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
     let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
     let demote: Vec<&str> = demote.collect();
     snapshot(handle, |snapshot| {
-        dynamic::check_slots(snapshot.view.cluster.config.as_ref(), next)?;
-        logins::may_write(snapshot, next)?;
+        config::check_slots(snapshot.view.cluster.config.as_ref(), next)?;
+        hba_check::may_write(snapshot, next)?;
         pause::may_resume(snapshot, next, &demote)
     })
 }
 
 /// Warnings of settings without an effect, and of members that the rules for pg_hba.conf shut out.
 fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
-    let shut_out = snapshot(handle, |snapshot| logins::warnings(snapshot, before, after));
+    let shut_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
     for warning in &shut_out {
         tracing::warn!(warning, "configuration");
     }
-    dynamic::warnings(before, after).into_iter().chain(shut_out).collect()
+    config::warnings(before, after).into_iter().chain(shut_out).collect()
 }
 
 /// Merges the body into the dynamic configuration; replies with the result.
@@ -98,17 +100,17 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
         Ok(patch) => patch,
         Err(reply) => return reply,
     };
-    if let Err(answer) = rights::may_patch(role, &patch) {
+    if let Err(answer) = roles::may_patch(role, &patch) {
         return answer.into();
     }
     let Some(current) = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone()) else {
         return Reply::error(503, "the cluster has no configuration yet");
     };
-    if let Err(answer) = dynamic::check(&dynamic::different(Some(&current), &patch)) {
+    if let Err(answer) = config::check(&config::different(Some(&current), &patch)) {
         return answer.into();
     }
-    let patch = dynamic::in_one_spelling(&current, Value::Object(patch));
-    let merged = dynamic::patched(&current, &patch);
+    let patch = config::in_one_spelling(&current, Value::Object(patch));
+    let merged = config::patched(&current, &patch);
     if let Err(answer) = may_change(handle, &merged, &demoted) {
         return answer.into();
     }
@@ -139,7 +141,7 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
         Err(reply) => return reply,
     };
     let current = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone());
-    if let Err(answer) = dynamic::check(&dynamic::different(current.as_ref(), &config)) {
+    if let Err(answer) = config::check(&config::different(current.as_ref(), &config)) {
         return answer.into();
     }
     let value = Value::Object(config);

@@ -11,7 +11,7 @@ use crate::rest::{current, snapshot};
 use crate::rest_client::{Client, base};
 use surus_pure::config::Config;
 use surus_pure::patroni::snapshot::Snapshot;
-use surus_pure::postgres::entries::{Effect, effect_of};
+use surus_pure::postgres::guc::entries::{Effect, effect_of};
 
 /// The time limit for one member's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(8);

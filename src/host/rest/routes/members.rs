@@ -13,9 +13,10 @@ use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::patroni::admin::upgrade;
+use surus_pure::patroni::arbiter;
 use surus_pure::patroni::members::{self, Removal};
-use surus_pure::patroni::{arbiter, upgrade};
 use surus_pure::view::View;
 
 /// Limit for the arbiter to carry out an order: it checks every few hundred milliseconds, and

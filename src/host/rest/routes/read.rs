@@ -12,12 +12,14 @@ use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::config::redact::redacted;
-use surus_pure::consensus::saved::Saved;
+use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::Flow;
-use surus_pure::patroni::{
-    cluster, dynamic, events, health, keys, members, metrics, output, probe, status, tokens,
-};
+use surus_pure::patroni::admin::config;
+use surus_pure::patroni::auth::tokens;
+use surus_pure::patroni::format::strip_output;
+use surus_pure::patroni::health::{self, probe};
+use surus_pure::patroni::{cluster, events, keys, members, metrics, status};
 use surus_pure::{doctor, dump};
 
 /// Time that `/dump` waits for the node before it answers from the views published last.
@@ -89,7 +91,7 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
             Some(config) if segment == "dcs" => Reply::text(200, config.to_string()),
             Some(config) => Reply::json(200, &config)
                 .versioned(cluster.config_version)
-                .warned(dynamic::warnings(None, &config)),
+                .warned(config::warnings(None, &config)),
             None if segment == "dcs" => Reply::text(404, "there is no key config"),
             None => Reply::error(502, "the cluster has no configuration yet"),
         }
@@ -119,7 +121,7 @@ pub async fn saved(handle: &Handle) -> Reply {
 pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
     let mut value = dumped(handle).await;
     if !trusted {
-        output::remove(&mut value);
+        strip_output::remove(&mut value);
         if let Some(cluster) = value["cluster"].as_object_mut() {
             cluster.shift_remove("events");
         }

@@ -10,10 +10,10 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::cluster::command::{Command, Outcome};
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::patroni::Answer;
-use surus_pure::patroni::switchover::{self, Accepted, Action};
+use surus_pure::patroni::admin::switchover::{self, Accepted, Action};
 use surus_pure::problem::Problem;
 
 /// Time after which a request that no view shows counts as done: views may follow the log a moment

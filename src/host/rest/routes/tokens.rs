@@ -5,8 +5,8 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::cluster::command::{Command, Outcome};
-use surus_pure::patroni::tokens;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::patroni::auth::tokens;
 
 /// Puts a token into the log; the reply names the members, for the part of the token that is printed.
 pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub use log::SledLog;
 pub use writer::LogWriter;
 
-use surus_pure::consensus::saved::Voucher;
+use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
 /// Index, term and protobuf bytes of one entry.
 pub type LogEntry = (u64, u64, Vec<u8>);

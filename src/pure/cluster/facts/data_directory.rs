@@ -1,7 +1,7 @@
 //! What lies in a node's data directory.
 use serde::{Deserialize, Serialize};
 
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 /// Content of the data directory, as far as it shows without starting anything.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

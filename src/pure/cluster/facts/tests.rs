@@ -1,6 +1,6 @@
 //! What others decide by a node's description of itself.
 use super::*;
-use crate::postgres::history::Switch;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// Each description is made, sent and kept anew, and what needs more than a kilobyte is slow to get. 16 bytes count its
 /// owners.

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::sql_facts::{Slot, SqlFacts};
-use crate::cluster::timelines::Timelines;
+use crate::cluster::facts::sql::{Slot, SqlFacts};
+use crate::cluster::failover::timelines::Timelines;
 use crate::config::{Decoding, Dynamic};
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The change that a replica's copy of the leader's slot needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

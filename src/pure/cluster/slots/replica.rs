@@ -1,12 +1,12 @@
 //! A replica beside its leader: what its copies of the permanent logical slots need.
 //!
 //! Invariant: a copy that nothing moves is dropped. It would hold WAL here for ever, and deleted rows on the leader.
+use super::cascade::{is_fed_by_archive, way_to_the_leader};
 use super::logical::{Known, Step, step};
 use super::synchronization::{blocks_worker, streams_from_leader};
-use super::way::{is_fed_by_archive, way_to_the_leader};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, Member};
 use crate::config::{Decoding, Dynamic};
 use crate::postgres::slot::slot_name;
@@ -115,9 +115,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::failover::timelines::Timelines;
     use crate::cluster::state::{Lease, Purpose};
-    use crate::cluster::timelines::Timelines;
-    use crate::postgres::lsn::Lsn;
+    use crate::postgres::wal::lsn::Lsn;
 
     fn slot(name: &str, confirmed: u64) -> Slot {
         let confirmed_flush_lsn = Lsn(confirmed);

@@ -60,7 +60,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::facts::sql::SqlFacts;
 
     fn replica(raft_id: RaftId, tags: &serde_json::Value) -> Facts {
         let sql = Some(SqlFacts { in_recovery: true, ..SqlFacts::default() });

@@ -4,11 +4,11 @@
 //! that streams directly from the primary through a physical slot. It updates only local slots that
 //! are marked `synced`, and exits at the first unmarked slot whose name it wants to use.
 //! Source: PostgreSQL manual, "Replication Slot Synchronization".
+use super::cascade::{is_fed_by_archive, way_to_the_leader};
 use super::logical::wanted;
-use super::way::{is_fed_by_archive, way_to_the_leader};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::sql_facts::Slot;
+use crate::cluster::facts::sql::Slot;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
 
@@ -82,7 +82,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::facts::sql::SqlFacts;
     use crate::cluster::state::{Lease, Member, Purpose};
 
     /// The plan of n1, if n2 has the failover slots `cdc` (permanent) and `sub`, and n3 has none.

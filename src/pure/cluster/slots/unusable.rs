@@ -1,5 +1,5 @@
 //! Logical slots with which no consumer can go on here. They hold WAL and deleted rows all the same.
-use crate::cluster::sql_facts::{Slot, SqlFacts};
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
 

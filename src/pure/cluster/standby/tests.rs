@@ -1,9 +1,9 @@
 use super::*;
-use crate::cluster::command::Command;
-use crate::cluster::last_leader::LastLeader;
-use crate::cluster::node_key::NodeKey;
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose, Sync};
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 fn cluster() -> ClusterState {
     let mut cluster = ClusterState {

@@ -2,7 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
-use crate::cluster::node_key::NodeKey;
+use crate::cluster::membership::node_key::NodeKey;
 use crate::config::{HostPort, Tags};
 
 /// A member's durable description, as all nodes agree on it.

@@ -1,7 +1,7 @@
 //! The numbers of copies, by which the log knows whose data it counts on.
 use super::tests::{LEADER, dynamic, leading, member, published, step_with, with_standbys};
 use super::*;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 /// A row of the leader's holds a name: only the member itself knows whose data runs under it.
 #[test]

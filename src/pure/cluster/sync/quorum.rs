@@ -6,9 +6,9 @@
 //! the present setting and for those under the next one.
 use std::collections::BTreeSet;
 
-use super::{Look, SyncStep, former, holds_all, waiting, waits_for_nobody};
+use super::{Look, SyncStep, former_leader, holds_all, waiting, waits_for_nobody};
 use crate::config::SynchronousMode;
-use crate::postgres::sync_names::{self, any_names, first_names};
+use crate::postgres::guc::sync_standby_names::{self, any_names, first_names};
 
 /// The standbys that commits wait for: any `number` of those that are named.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ struct Promise {
 
 impl Waits {
     fn of(setting: &str) -> Waits {
-        let (number, names) = sync_names::read(setting).unwrap_or_default();
+        let (number, names) = sync_standby_names::read(setting).unwrap_or_default();
         Waits { number, names: names.into_iter().collect() }
     }
 }
@@ -80,7 +80,7 @@ pub(super) fn next_step(look: &Look) -> Option<SyncStep> {
     }
     let is_strict = look.dynamic.synchronous_mode_strict;
     if target.names.is_empty() && is_strict {
-        if let Some(step) = former::next_step(look, |names| in_mode(look, 1, names)) {
+        if let Some(step) = former_leader::next_step(look, |names| in_mode(look, 1, names)) {
             return Some(step);
         }
         let is_alone = |name: &&String| !look.has_double(name);

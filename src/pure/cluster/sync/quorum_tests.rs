@@ -3,7 +3,7 @@ use super::tests::{
     LEADER, copy_of, dynamic, leading, member, published, step, step_with, with_standbys,
 };
 use super::*;
-use crate::cluster::sql_facts::Walsender;
+use crate::cluster::facts::sql::Walsender;
 
 /// The setting was emptied by hand: from then on no standby confirms a commit.
 /// Spec: QC-35.

@@ -2,11 +2,11 @@
 use std::iter;
 
 use super::*;
-use crate::cluster::node_key::NodeKey;
-use crate::cluster::sql_facts::Walsender;
+use crate::cluster::facts::sql::Walsender;
+use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Initialize, Member};
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
 
 pub(super) const LEADER: &str = "a";
 const CLUSTER: &str = "7301";

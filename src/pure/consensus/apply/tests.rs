@@ -1,13 +1,13 @@
 use raft::eraftpb::{ConfChangeSingle, ConfChangeV2, EntryType};
 
 use super::*;
-use crate::cluster::loss::{Found, Loss};
-use crate::cluster::node_key::NodeKey;
+use crate::cluster::failover::data_loss::{Found, Loss};
+use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Decision, Initialize, Lease, Member, Purpose};
-use crate::consensus::encoding::tests::{commands, nested};
-use crate::consensus::saved::Saved;
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
+use crate::consensus::raft::encoding::tests::{commands, nested};
+use crate::consensus::recovery::snapshot_file::Saved;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// Node 1 leads, and creates the cluster where there is none; entries up to 9 were committed before its restart.
 fn agreed(initialize: Initialize) -> Agreed {

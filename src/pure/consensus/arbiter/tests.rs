@@ -1,10 +1,10 @@
 use super::*;
 use crate::cluster::facts::Facts;
-use crate::cluster::last_leader::LastLeader;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::{ClusterState, Failsafe, Member, Pause};
 use crate::consensus::context::Example;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 fn cluster() -> ClusterState {
     let initialize = Initialize::Done { system_identifier: String::from("7") };

@@ -3,13 +3,13 @@ use std::collections::BTreeSet;
 
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
-use crate::cluster::eligibility::{Candidate, Election};
 use crate::cluster::facts::Facts;
-use crate::cluster::rank::{furthest, rank};
+use crate::cluster::failover::eligibility::{Candidate, Election};
+use crate::cluster::failover::rank::{furthest, rank};
+use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{Decision, Verdict};
-use crate::cluster::timelines::Timelines;
 use crate::consensus::context::Context;
-use crate::consensus::gossip::Gossip;
+use crate::consensus::peers::gossip::Gossip;
 
 /// The best of those that answered, and the decision with its reasons.
 pub fn decide(
@@ -118,15 +118,15 @@ fn election<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::last_leader::LastLeader;
-    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::failover::last_leader::LastLeader;
     use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Member, Purpose, Sync};
     use crate::consensus::context::{Example, Role, Settings};
     use crate::consensus::io::Outbox;
     use crate::consensus::message::Greeting;
-    use crate::postgres::history::Switch;
-    use crate::postgres::lsn::Lsn;
     use crate::postgres::state::PgState;
+    use crate::postgres::wal::lsn::Lsn;
+    use crate::postgres::wal::timeline_history::Switch;
 
     #[test]
     fn a_decision_says_why_it_was_taken_and_why_an_order_did_not_count() {

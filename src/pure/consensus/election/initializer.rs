@@ -1,11 +1,11 @@
 //! The cluster does not exist yet: which member may create it, or adopt the data it has.
-use crate::cluster::eligibility::{Ineligible, may_create};
 use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::failover::eligibility::{Ineligible, may_create};
 use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
-use crate::consensus::gossip::Gossip;
-use crate::postgres::lsn::Lsn;
+use crate::consensus::peers::gossip::Gossip;
+use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 use crate::random;
 

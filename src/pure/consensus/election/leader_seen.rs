@@ -1,7 +1,7 @@
 //! The last leader's furthest position, as every member remembers it.
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::last_leader::LastLeader;
+use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::ClusterState;
 use crate::consensus::context::Context;
 
@@ -73,11 +73,11 @@ impl LeaderSeen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::sql_facts::SqlFacts;
+    use crate::cluster::facts::sql::SqlFacts;
     use crate::cluster::state::{Lease, Member, Purpose};
     use crate::consensus::context::Example;
-    use crate::postgres::history::Switch;
-    use crate::postgres::lsn::Lsn;
+    use crate::postgres::wal::lsn::Lsn;
+    use crate::postgres::wal::timeline_history::Switch;
 
     fn seen(epoch: u64, on: u32, at: u64) -> LeaderSeen {
         let last = LastLeader { epoch, on, at: Lsn(at), left: None };

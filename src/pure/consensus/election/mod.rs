@@ -8,6 +8,7 @@ mod decide;
 mod initializer;
 mod leader_seen;
 mod starting;
+pub(crate) mod stopwatch;
 
 use std::collections::BTreeSet;
 
@@ -17,11 +18,11 @@ pub use leader_seen::LeaderSeen;
 
 use self::starting::StartWait;
 use super::context::Context;
-use super::gossip::Gossip;
 use super::io::Outbox;
 use super::message::PeerMessage;
-use crate::cluster::command::Command;
-use crate::cluster::eligibility::may_lead;
+use super::peers::gossip::Gossip;
+use crate::cluster::failover::eligibility::may_lead;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
 

@@ -3,14 +3,14 @@
 //! Such a member cannot be ranked until PostgreSQL accepts connections. Promoting another member in
 //! the meantime would rewind it and discard its commits, although nothing has failed.
 use super::leader_seen::LeaderSeen;
-use crate::cluster::eligibility::{Kept, may_lead};
 use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::failover::eligibility::{Kept, may_lead};
+use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{Decision, Member, Status};
-use crate::cluster::timelines::Timelines;
 use crate::cluster::{Millis, RaftId};
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
-use crate::consensus::gossip::Gossip;
+use crate::consensus::peers::gossip::Gossip;
 use crate::postgres::state::PgState;
 
 /// Time that a running daemon gets to inspect its data directory and launch PostgreSQL.

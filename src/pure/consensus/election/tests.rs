@@ -1,10 +1,10 @@
 use super::*;
 use crate::cluster::facts::Facts;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::message::Greeting;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 fn decision(winner: Option<&str>, rule: &str) -> Decision {
     let (winner, rule) = (winner.map(str::to_owned), rule.to_owned());

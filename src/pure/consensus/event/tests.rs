@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::phases::Phases;
+use crate::cluster::failover::phases::Phases;
 use crate::cluster::state::{Decision, Purpose, Verdict};
 
 #[test]

@@ -6,13 +6,13 @@
 //! *arrival* of that renewal. So none of them writes before this leader's guard has acted, whatever an
 //! arbiter out of reach decides; and no other node is ever granted the lease
 //! ([`cluster::failsafe`](crate::pure::cluster::failsafe)).
-mod shown;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::arithmetic::{Renewal, renew_every};
-use crate::cluster::command::Command;
 use crate::cluster::state::Purpose;
+use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use super::arithmetic::{Ack, Held, Renewal};
 use super::failsafe::Failsafe;
 use super::promise::{Promise, Promised};
-use crate::cluster::command::Command;
 use crate::cluster::state::Lease;
+use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, NEVER, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::event::ConsensusEvent;
-use crate::consensus::founding_record::FoundingRecord;
 use crate::consensus::io::{Outbox, Output};
+use crate::consensus::membership::founding_record::FoundingRecord;
 use crate::view::Promises;
 
 /// The holder's half; empty while this node holds no lease.

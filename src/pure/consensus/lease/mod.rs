@@ -18,6 +18,7 @@ pub mod arithmetic;
 pub mod failsafe;
 mod holder;
 mod promise;
+pub(crate) mod renewal;
 
 pub use arbiter::Arbiter;
 pub use arithmetic::{Ack, Held, MARGIN_MS, Nonce, Renewal, renew_every_watched};

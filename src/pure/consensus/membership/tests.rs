@@ -10,8 +10,8 @@ use super::*;
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Lease, Member, Pause};
 use crate::consensus::context::Example;
-use crate::consensus::group::{ELECTION_TICKS, Group};
-use crate::consensus::log::MemoryLog;
+use crate::consensus::raft::group::{ELECTION_TICKS, Group};
+use crate::consensus::raft::log::MemoryLog;
 
 #[test]
 fn a_vote_is_spared_where_most_others_have_answered_since() {

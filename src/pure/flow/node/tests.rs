@@ -1,15 +1,15 @@
 //! Where the node's machine goes.
 use super::*;
 use crate::chart::Name;
-use crate::cluster::command::Command;
 use crate::cluster::facts::DataDirectory;
 use crate::cluster::state::Sync;
+use crate::cluster::state::command::Command;
 use crate::machine::{Machine, Record};
 use crate::node::situation::{
     KnownCluster, LeaseStatus, LocalServer, OperatorRequests, SyncStatus,
 };
 use crate::operation::FlowInput;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 pub(super) fn source(member: &str) -> Source {
     Source { member: member.into(), host: "h".into(), port: 1, slot: None }

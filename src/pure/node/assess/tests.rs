@@ -4,7 +4,7 @@ use crate::node::situation::{
     Demotion, KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus,
 };
 use crate::operation::Remote;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 pub(super) const CLUSTER: &str = "771";
 

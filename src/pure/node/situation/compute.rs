@@ -8,13 +8,13 @@ use super::{
     SyncStatus,
 };
 use crate::cluster::RaftId;
-use crate::cluster::eligibility::{Candidate, Election};
 use crate::cluster::facts::Facts;
-use crate::cluster::rank::furthest;
-use crate::cluster::schedule::is_stale;
+use crate::cluster::failover::eligibility::{Candidate, Election};
+use crate::cluster::failover::rank::furthest;
+use crate::cluster::failover::schedule::is_stale;
 use crate::cluster::state::{FailoverRequest, Purpose};
 use crate::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
-use crate::node::clearing::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
+use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
 use crate::operation::RejoinRules;
 
 impl Situation {

@@ -2,7 +2,7 @@
 use super::{Demotion, Sources, StandbyStatus};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
-use crate::cluster::remote::{RemoteRelation, is_behind_remote, standing};
+use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, standing};
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 

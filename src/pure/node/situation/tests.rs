@@ -1,12 +1,12 @@
 //! What a situation makes of the facts.
 use super::*;
+use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
 use crate::cluster::facts::{Phase, RemoteFacts};
-use crate::cluster::sql_facts::{SqlFacts, SqlFailure};
 use crate::cluster::state::{Initialize, Purpose};
 use crate::cluster::state::{Lease, Member, Pause, Status, Sync};
 use crate::config::Tags;
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
 use serde_json::{Value, json};
 
 /// Members a, b and c with ids 1, 2 and 3; `leader` holds the lease.
@@ -25,7 +25,7 @@ pub(super) fn cluster(config: Value, leader: Option<RaftId>) -> ClusterState {
         config: Some(json!({})),
         ..ClusterState::default()
     };
-    cluster.apply(9, crate::cluster::command::Command::PatchConfig { patch: config });
+    cluster.apply(9, crate::cluster::state::command::Command::PatchConfig { patch: config });
     cluster
 }
 
@@ -187,7 +187,7 @@ fn without_its_section_it_follows_until_it_may_be_promoted() {
     let section = json!({"standby_cluster": {"host": "r", "port": 5433}});
     let mut cluster = cluster(section, Some(1));
     let patch = json!({"standby_cluster": null});
-    cluster.apply(10, crate::cluster::command::Command::PatchConfig { patch });
+    cluster.apply(10, crate::cluster::state::command::Command::PatchConfig { patch });
     let remote = |accepts_writes| RemoteFacts {
         address: "r:5433".into(),
         config_version: 10,
@@ -451,7 +451,7 @@ fn a_silent_remote_binds_no_member_once_its_section_is_out() {
     let seen = |cluster: &ClusterState, at| seen_by_a(cluster, json!({}), silent(at)).standby;
     assert_eq!(seen(&cluster, 9).demotion, Demotion::Unknown, "the section is in force");
     let patch = json!({"standby_cluster": null});
-    cluster.apply(10, crate::cluster::command::Command::PatchConfig { patch });
+    cluster.apply(10, crate::cluster::state::command::Command::PatchConfig { patch });
     assert_eq!(seen(&cluster, 9).demotion, Demotion::Unknown, "it was not asked since");
     assert!(seen(&cluster, 10).is_primary_cluster(), "it is promoted");
     cluster.pause = Some(Pause::default());
@@ -487,7 +487,7 @@ fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
         let mut cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
         cluster.pause = paused.then(Pause::default);
         let shutdown = Status { optime: Lsn(100), timeline: 1 };
-        cluster.apply(11, crate::cluster::command::Command::Demoted { epoch: 4, shutdown });
+        cluster.apply(11, crate::cluster::state::command::Command::Demoted { epoch: 4, shutdown });
         let at = |id, name: &str, at| {
             let sql = SqlFacts {
                 in_recovery: true,

@@ -4,7 +4,7 @@ use std::iter;
 
 use super::{LeaseStatus, Sources};
 use crate::cluster::facts::Facts;
-use crate::cluster::remote::remote_lacks_timeline;
+use crate::cluster::standby::remote::remote_lacks_timeline;
 use crate::cluster::state::Initialize;
 use crate::operation::{Offer, OfferKind, Remote, Source};
 use crate::postgres::slot::slot_name;

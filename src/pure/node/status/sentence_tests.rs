@@ -1,7 +1,7 @@
 //! The one sentence of a cycle, for each condition that has words of its own.
 use super::*;
 use crate::cluster::state::{Initialize, InitializeFailure, Lease, Member, Purpose};
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
 
 static UNKNOWN: DataDirectory = DataDirectory::Unknown;
 

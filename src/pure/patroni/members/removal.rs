@@ -2,7 +2,7 @@
 use serde_json::Value;
 
 use crate::patroni::Answer;
-use crate::patroni::reinit::flag;
+use crate::patroni::admin::reinit::flag;
 
 /// What a request for a removal says beside the member's name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::facts::Facts;
-use crate::cluster::node_key::NodeKey;
+use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, load};
 use crate::view::{Heard, LocalView, PeerView};

@@ -1,7 +1,7 @@
 //! The series that Patroni does not have: Raft, the lease, the guard, changes of leader, copies.
-use super::super::pause;
 use super::super::snapshot::Snapshot;
 use super::{Page, certificates};
+use crate::patroni::admin::pause;
 
 pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     let raft = &snapshot.view.raft;

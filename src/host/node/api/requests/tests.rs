@@ -6,8 +6,8 @@ use super::*;
 use crate::node::testing::MadeUp;
 use crate::postgres::process::callback::{Action, Call};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::cluster::sql_facts::SqlFacts;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 fn is_busy_with(node: &MadeUp, task: &str) {
     node.context.local.send_modify(|local| Arc::make_mut(local).busy = Some(task.into()));

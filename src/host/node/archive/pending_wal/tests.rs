@@ -2,7 +2,7 @@ use super::*;
 use crate::node::testing::MadeUp;
 use crate::operations::execute;
 use crate::postgres::testing::{Process, answering, control_data, write_segment};
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
 #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::state::local::HeldWal;
-use surus_pure::cluster::sql_facts::SqlFacts;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// Longest time that a poll waits for the end. An election wants the facts without it, too, and large segments on a

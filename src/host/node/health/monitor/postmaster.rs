@@ -121,7 +121,7 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::os::clock;
     use crate::postgres::testing::Process;
-    use surus_pure::cluster::sql_facts::{SqlFacts, SqlFailure};
+    use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
     use surus_pure::postgres::state::PgState;
 
     /// True once it was told.

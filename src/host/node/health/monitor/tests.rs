@@ -6,7 +6,7 @@ use crate::guard::deadline::lock;
 use crate::node::testing::{MadeUp, within};
 use crate::postgres::testing::{listening, telling};
 use surus_pure::cluster::state::Pause;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A leader that hands over asks every 50 ms; a poll under load takes longer than that.
 #[test]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::node::testing::{MadeUp, within};
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Initialize;
 
 const IDENTITY: &str = "7000000000000000007";

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use super::ask;
 use crate::node::NodeContext;
-use surus_pure::cluster::merge::merge;
-use surus_pure::cluster::remote::RemoteRelation;
+use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::state::ClusterState;
+use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::{Dynamic, HostPort, StandbyCluster};
 use surus_pure::problem::{Problem, problem};
 

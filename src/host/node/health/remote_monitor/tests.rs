@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::node::testing::MadeUp;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Else a copy would be begun without a source, or of another cluster.
 #[actix::test]

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 use crate::node::state::local::Called;
 use crate::node::testing::MadeUp;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// Spec: HK-1.
 #[test]

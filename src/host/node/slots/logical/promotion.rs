@@ -8,10 +8,10 @@ use crate::node::health::monitor;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::Known;
-use surus_pure::cluster::sql_facts::SqlFacts;
 use surus_pure::config::Decoding;
-use surus_pure::postgres::history::Switch;
+use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 /// Longest time in ms for which a new leader is asked for its slots, before clients are sent to it all the same.

@@ -55,8 +55,8 @@ mod tests {
     use super::*;
     use crate::node::slots::logical::tests::{slot, standby};
     use crate::node::testing::MadeUp;
+    use surus_pure::cluster::facts::sql::Slot;
     use surus_pure::cluster::facts::{Facts, Phase};
-    use surus_pure::cluster::sql_facts::Slot;
     use surus_pure::cluster::state::Pause;
 
     /// One replica after the other, that with the smallest id first. Where its turn has come PostgreSQL is asked

@@ -4,7 +4,7 @@ use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::synchronization::Synchronization;
-use surus_pure::postgres::recovery::setting_in;
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 fn plan(context: &NodeContext) -> Synchronization {

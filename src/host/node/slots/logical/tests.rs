@@ -4,9 +4,9 @@ use serde_json::json;
 use super::*;
 use crate::node::testing::MadeUp;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::sql_facts::Slot;
+use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::state::Pause;
-use surus_pure::postgres::lsn::Lsn;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 pub(super) fn slot(name: &str) -> Slot {
     Slot { name: name.into(), catalog_xmin: 5, ..Slot::default() }

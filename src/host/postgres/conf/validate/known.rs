@@ -4,10 +4,10 @@ use std::fs;
 
 use super::Refusal;
 use crate::postgres::Server;
-use surus_pure::postgres::entries::{Entry, Kind};
+use surus_pure::postgres::guc::entries::{Entry, Kind};
+use surus_pure::postgres::guc::settings::is_valid_name;
+use surus_pure::postgres::guc::startup_checks::unfit_for_a_start;
 use surus_pure::postgres::hba::{named_files, unreadable_to};
-use surus_pure::postgres::settings::is_valid_name;
-use surus_pure::postgres::start_rules::unfit_for_a_start;
 use surus_pure::postgres::version::Version;
 
 /// The directives of postgresql.conf that are written like parameters.

@@ -17,8 +17,8 @@ use crate::os::fs::is_absent;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::prerequisites::is_too_much;
-use surus_pure::postgres::entries::{Entry, Kind};
-use surus_pure::postgres::settings::{Parameters, command_line, conf_settings, quoted};
+use surus_pure::postgres::guc::entries::{Entry, Kind};
+use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, quoted};
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt, problem};
 

@@ -7,7 +7,7 @@ use super::STEP;
 use crate::os::procfs;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::Presence;
-use surus_pure::postgres::postmaster_pid;
+use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::problem::Problem;
 
 /// Time for orphans of a killed postmaster to obey SIGQUIT.

@@ -3,7 +3,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 
 use super::*;
 use crate::postgres::testing::{Process, refusing, with_programs};
-use surus_pure::postgres::history::NO_WAY;
+use surus_pure::postgres::wal::timeline_history::NO_WAY;
 
 /// They were made at the daemon's start alone: after `edit-config` a restart found none.
 #[test]

@@ -14,7 +14,7 @@ fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
     assert_eq!(std::fs::read_to_string(file(3)).expect("read"), "2\t0/5000000\tours\n");
     assert!(file(4).exists() && file(5).exists() && !file(6).exists());
     let set_aside = std::fs::read_to_string(file(4)).expect("read");
-    assert_eq!(history::parse(&set_aside), Ok(Vec::new()));
+    assert_eq!(timeline_history::parse(&set_aside), Ok(Vec::new()));
     skip(dir.path(), 2, 6, Files::of(None)).expect("again");
     assert!(skip(dir.path(), 6, 6, Files::of(None)).is_err_and(|why| why.says("timeline 6")));
     skip(dir.path(), 6, 7, Files::of(None)).expect("the next is free");
@@ -60,11 +60,11 @@ async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
     let passage = server.archive_way_to(5, &by(&command)).await;
     assert_eq!(passage, Ok(Passage::Whole));
     let archived = |number| {
-        history::parse(&std::fs::read_to_string(file(&archive, number)).expect("archived"))
+        timeline_history::parse(&std::fs::read_to_string(file(&archive, number)).expect("archived"))
     };
-    assert_eq!(archived(3), history::parse(own));
-    assert_eq!(archived(4), history::parse(own));
-    assert_eq!(archived(2), history::parse("1\t0/3000000\tled\n"));
+    assert_eq!(archived(3), timeline_history::parse(own));
+    assert_eq!(archived(4), timeline_history::parse(own));
+    assert_eq!(archived(2), timeline_history::parse("1\t0/3000000\tled\n"));
     assert!(is_no_way(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
     let passage = server.archive_way_to(5, &by("false")).await;
     assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]));

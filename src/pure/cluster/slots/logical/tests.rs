@@ -1,5 +1,5 @@
 use super::*;
-use crate::postgres::history::Switch;
+use crate::postgres::wal::timeline_history::Switch;
 
 fn slot(confirmed: u64, catalog_xmin: u32) -> Slot {
     Slot {

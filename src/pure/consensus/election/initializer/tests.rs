@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, InitializeFailure, Member};
 use crate::consensus::context::{Example, Role, Settings};
 use crate::consensus::io::Outbox;

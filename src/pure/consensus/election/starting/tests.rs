@@ -3,13 +3,13 @@ use serde_json::{Value, json};
 use super::super::Election;
 use super::*;
 use crate::cluster::facts::Phase;
-use crate::cluster::sql_facts::SqlFacts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::io::Outbox;
 use crate::consensus::message::Greeting;
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// An election between the running standby n1, at position 500, and n2, which does not run yet.
 struct Case {

@@ -1,8 +1,8 @@
 //! Proposals that a holder makes about its own lease, each repeated until the log has it.
 use super::Holder;
 use crate::cluster::Millis;
-use crate::cluster::command::Command;
 use crate::cluster::state::Lease;
+use crate::cluster::state::command::Command;
 use crate::consensus::context::Context;
 
 /// A proposal that was not applied is made again after this long.

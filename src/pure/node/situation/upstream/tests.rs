@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use super::super::tests::{cluster, facts, seen_by_a, sources};
 use crate::cluster::RaftId;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
-use crate::cluster::sql_facts::SqlFacts;
 use crate::cluster::state::ClusterState;
 use crate::config::PostgresSettings;
 use crate::node::situation::{LeaseStatus, Situation, Sources};
-use crate::postgres::history::Switch;
-use crate::postgres::lsn::Lsn;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 fn upstream(cluster: &ClusterState, tags: Value) -> Option<String> {
     seen_by_a(cluster, tags, None).upstream.map(|source| source.member)

@@ -4,7 +4,7 @@ use std::path::Path;
 use super::*;
 use crate::node::testing::MadeUp;
 use crate::postgres::testing::answering;
-use surus_pure::cluster::sql_facts::SqlFacts;
+use surus_pure::cluster::facts::sql::SqlFacts;
 
 /// After one question without an answer none was shown until PostgreSQL had read its files once more.
 #[actix::test]

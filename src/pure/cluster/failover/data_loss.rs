@@ -1,0 +1,183 @@
+//! WAL that a leader wrote and the next one lacks: in asynchronous mode it can hold commits that clients were told of.
+//!
+//! The next leader's history has the point at which the two ways part. How far the former leader was is known in two
+//! steps: by its last report, which is older than its last commit, and by its data as soon as they are back.
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::timelines::Timelines;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::{Lineage, Switch, namesake};
+
+/// The position that a server reports may lie within a record, which a crash takes back: by a page at most.
+const PAGE_BYTES: u64 = 8192;
+
+/// The loss of one change of leader, as far as it is known.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Loss {
+    /// Wall clock at which this became known, ISO 8601.
+    pub at: String,
+    /// The timeline on which the two ways part, and the position.
+    pub left: Switch,
+    /// Bytes of WAL behind that position.
+    pub bytes: u64,
+    /// The data that this was read from; `None`: it goes by the former leader's last report, and there may be more.
+    pub found: Option<Found>,
+}
+
+/// The data of a member that is back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Found {
+    /// Name of the member.
+    pub member: String,
+    /// Number of commits in the WAL that the leader lacks.
+    pub commits: u64,
+}
+
+impl Loss {
+    /// True when this says more of the same loss than what is known.
+    pub fn adds_to(&self, known: &Loss) -> bool {
+        match (&self.found, &known.found) {
+            (Some(own), Some(other)) => own.commits > other.commits,
+            (Some(_), None) => self.bytes.saturating_add(PAGE_BYTES) >= known.bytes,
+            (None, Some(_)) => false,
+            (None, None) => self.bytes > known.bytes,
+        }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (bytes, Switch { timeline, at }) = (self.bytes, self.left);
+        match &self.found {
+            Some(Found { member, commits }) => write!(
+                f,
+                "the new leader lacks {commits} of {member}'s commits: {bytes} bytes of WAL behind {at} on timeline \
+                 {timeline}"
+            ),
+            None => write!(
+                f,
+                "the new leader lacks at least {bytes} bytes of WAL behind {at} on timeline {timeline}, by the last \
+                 report of the one before"
+            ),
+        }
+    }
+}
+
+/// The point at which the WAL of a server on `timeline` parts from the leader's. `ours` is the history
+/// of that timeline; `None`: its file is gone. The leader may have another timeline of that number: their histories
+/// tell it, or else `is_another`, as for a second primary.
+///
+/// The answer is `None` where the leader is itself behind.
+pub fn parted(
+    timeline: u32,
+    ours: Option<&[Switch]>,
+    leader: &Lineage,
+    is_another: bool,
+) -> Option<Switch> {
+    let passed = leader.history.iter().any(|switch| switch.timeline == timeline);
+    let is_another = is_another || passed && namesake(timeline, ours, leader).is_some();
+    // The first timeline has no parent, and the history of another one may be gone: what the leader left there counts.
+    let parent = ours.filter(|_| is_another).and_then(|ours| left_at(ours, leader));
+    if parent.is_none() && timeline >= leader.timeline {
+        return None;
+    }
+    let mut known = Timelines::default();
+    let end = parent.unwrap_or_else(|| {
+        known.note(timeline, ours.unwrap_or_default());
+        Switch { timeline, at: Lsn(u64::MAX) }
+    });
+    known.note(leader.timeline, &leader.history);
+    let (timeline, at) = known.kept(end.timeline, end.at)?;
+    Some(Switch { timeline, at })
+}
+
+/// The end of what a server may have in common with a leader that has nothing of its timeline: the parent of that, or
+/// the first timeline that it left elsewhere.
+fn left_at(ours: &[Switch], leader: &Lineage) -> Option<Switch> {
+    let first = ours.iter().find(|switch| !leader.history.contains(switch));
+    first.or(ours.last()).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn way(switches: &[(u32, u64)]) -> Vec<Switch> {
+        switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
+    }
+
+    /// 3 began on 1 at 700. A leader that began 2 before, with no standby, parted where it left 1.
+    #[test]
+    fn ways_part_where_the_leader_left_the_common_timeline() {
+        let leader = Lineage { timeline: 3, history: way(&[(1, 700)]), ..Lineage::default() };
+        let parts =
+            |timeline, ours: &[(u32, u64)]| parted(timeline, Some(&way(ours)), &leader, false);
+        assert_eq!(parts(1, &[]), Some(way(&[(1, 700)])[0]));
+        assert_eq!(parts(2, &[(1, 650)]), Some(way(&[(1, 650)])[0]));
+        assert_eq!(parts(2, &[(1, 750)]), Some(way(&[(1, 700)])[0]));
+        assert_eq!(
+            (parts(3, &[(1, 700)]), parts(4, &[(1, 700)])),
+            (None, None),
+            "it lacks nothing"
+        );
+        assert_eq!(parted(1, None, &leader, false), parts(1, &[]), "timeline 1 has no history");
+    }
+
+    /// Only what lay behind the end of the leader's timeline was counted, which may be nothing.
+    #[test]
+    fn of_a_second_primary_all_that_it_wrote_counts() {
+        let history = way(&[(1, 700), (2, 900)]);
+        let leader = Lineage { timeline: 3, history, ..Lineage::default() };
+        let parts = |began, is_another| parted(2, Some(&way(&[(1, began)])), &leader, is_another);
+        assert_eq!(parts(700, false), Some(way(&[(2, 900)])[0]), "it is the leader's timeline 2");
+        assert_eq!(parts(700, true), Some(way(&[(1, 700)])[0]));
+        assert_eq!(parts(600, false), Some(way(&[(1, 600)])[0]), "their histories differ");
+        let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
+        let parts = |is_another| parted(2, Some(&way(&[(1, 700)])), &leader, is_another);
+        assert_eq!((parts(false), parts(true)), (None, Some(way(&[(1, 700)])[0])));
+    }
+
+    /// Nothing was reported of it, as there is no parent from which it could be counted. Promise P2.
+    #[test]
+    fn of_a_second_primary_on_the_first_timeline_the_end_counts() {
+        let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };
+        let rest = Some(way(&[(1, 700)])[0]);
+        assert_eq!(parted(1, None, &leader, true), rest);
+        assert_eq!(parted(1, Some(&[]), &leader, true), rest);
+        let leader = Lineage { timeline: 1, ..Lineage::default() };
+        assert_eq!(parted(1, None, &leader, true), None, "it is not known where they parted");
+    }
+
+    #[test]
+    fn a_loss_is_told_with_what_it_is_known_by() {
+        let found = Some(Found { member: "n1".into(), commits: 3 });
+        let loss = |bytes, found| {
+            Loss { at: String::new(), left: way(&[(1, 0x500_0000)])[0], bytes, found }.to_string()
+        };
+        assert_eq!(
+            loss(312, found),
+            "the new leader lacks 3 of n1's commits: 312 bytes of WAL behind 0/5000000 on timeline 1"
+        );
+        assert!(loss(96, None).starts_with("the new leader lacks at least 96 bytes of WAL behind"));
+    }
+
+    #[test]
+    fn data_say_more_than_a_report_and_more_commits_than_fewer() {
+        let loss = |bytes, commits: Option<u64>| {
+            let found = commits.map(|commits| Found { member: String::new(), commits });
+            Loss { at: String::new(), left: way(&[(1, 7)])[0], bytes, found }
+        };
+        let adds = |new: Loss, known: Loss| new.adds_to(&known);
+        assert!(adds(loss(9, None), loss(8, None)) && !adds(loss(8, None), loss(8, None)));
+        assert!(adds(loss(8, Some(0)), loss(100, None)), "the end of a record was taken back");
+        assert!(!adds(loss(8, Some(1)), loss(90_000, None)), "a replica's, which had less");
+        assert!(!adds(loss(90_000, None), loss(8, Some(0))));
+        assert!(
+            adds(loss(9, Some(2)), loss(8, Some(1))) && !adds(loss(9, Some(1)), loss(8, Some(1)))
+        );
+    }
+}

@@ -1,0 +1,163 @@
+//! What counts of a member's WAL, and how much of it is enough.
+use super::tests::{Case, LIMIT, may, sound, why};
+use super::*;
+use crate::cluster::state::{Decision, Pause};
+use crate::config::StandbyCluster;
+use crate::postgres::wal::timeline_history::Switch;
+
+#[test]
+fn a_timeline_without_a_record_counts_only_by_order() {
+    let old = |c: &mut Case| {
+        c.sql().timeline = 2;
+        c.cluster.timelines.note(3, &[Switch { timeline: 1, at: Lsn(9) }]);
+    };
+    let (timeline, position) = (2, Lsn(5_000_000));
+    assert_eq!(why(old), Ineligible::UnknownTimeline { timeline, position });
+    may(|c| {
+        old(c);
+        c.wanted = true;
+    });
+    may(|c| c.cluster.timelines.note(6, &[Switch { timeline: 1, at: Lsn(9) }]));
+}
+
+/// No leader began timeline 4: what was written there by hand would outrank what clients were told of.
+#[test]
+fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
+    let by_hand = |c: &mut Case, left: Option<(u32, u64)>| {
+        let left = left.map(|(timeline, at)| Switch { timeline, at: Lsn(at) });
+        let sql = c.sql();
+        (sql.in_recovery, sql.timeline, sql.left) = (false, 4, left);
+        sql.flush_lsn = Lsn(9_000_000);
+    };
+    let judged = |left| {
+        let mut case = sound();
+        by_hand(&mut case, left);
+        case.judged()
+    };
+    assert_eq!(judged(Some((3, 4_999_000))), Ok((3, Lsn(4_999_000))), "as far as it followed");
+    let (timeline, position, lag_bytes) = (3, Lsn(9), 5_000_000 - 9);
+    assert_eq!(judged(Some((3, 9))), Err(Ineligible::Lags { timeline, position, lag_bytes }));
+    let (timeline, position) = (4, Lsn(9_000_000));
+    let unknown = Err(Ineligible::UnknownTimeline { timeline, position });
+    assert_eq!((judged(None), judged(Some((4, 9)))), (unknown.clone(), unknown));
+    may(|c| {
+        by_hand(c, None);
+        c.wanted = true;
+    });
+}
+
+/// Without `standby.signal` a standby becomes a primary that begins no timeline: its rows would pass for the leader's.
+#[test]
+fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
+    let judged = |winner: &str, timeline, is_paused: bool| {
+        let mut case = sound();
+        let won_by = |winner: &str| {
+            let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());
+            Decision { epoch: 1, winner: Some(winner.into()), reason, verdicts, at }
+        };
+        case.cluster.decisions.extend(["b", "c", winner].map(won_by));
+        case.cluster.pause = is_paused.then(Pause::default);
+        case.wanted = true;
+        let sql = case.sql();
+        (sql.in_recovery, sql.timeline, sql.flush_lsn) = (false, timeline, Lsn(5_000_000));
+        case.judged().err()
+    };
+    assert_eq!(judged("a", 3, true), Some(Ineligible::SharesTimeline));
+    assert_eq!((judged("b", 3, true), judged("a", 4, true)), (None, None), "its own timeline");
+    assert_eq!(judged("a", 3, false), None, "none is started so but in a pause");
+}
+
+/// The end of the pause has stopped it, and the leader was lost before it could follow: it may be the only one left.
+#[test]
+fn a_standby_that_was_promoted_by_hand_before_may_lead() {
+    let judged = |replayed: u64| {
+        let mut case = sound();
+        let sql = case.sql();
+        (sql.timeline, sql.receive_lsn, sql.replay_lsn) = (4, Lsn(0), Lsn(replayed));
+        sql.left = Some(Switch { timeline: 3, at: Lsn(4_999_000) });
+        case.judged()
+    };
+    assert_eq!(judged(9_000_000), Ok((3, Lsn(4_999_000))), "as far as it followed");
+    assert_eq!(judged(4_998_000), Ok((3, Lsn(4_998_000))), "it has not replayed the rest yet");
+}
+
+/// The limit is for candidates that the arbiter chooses by itself. A member that streams from a
+/// running leader gets the rest before that leader's shutdown ends; for one that does not, the
+/// leader would stop in vain.
+#[test]
+fn lag_counts_unless_an_operator_named_it_or_it_streams() {
+    let lags = |c: &mut Case| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT - 1);
+    let (timeline, position, lag_bytes) = (3, Lsn(5_000_000 - LIMIT - 1), LIMIT + 1);
+    let reason = Ineligible::Lags { timeline, position, lag_bytes };
+    assert_eq!(why(lags), reason);
+    may(|c| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT));
+    let planned = |c: &mut Case, state: &str| {
+        lags(c);
+        c.leader_runs = true;
+        c.sql().replication_state = Some(state.into());
+    };
+    assert_eq!(why(|c| planned(c, "in archive recovery")), reason);
+    may(|c| planned(c, "streaming"));
+    let named = |c: &mut Case| {
+        planned(c, "in archive recovery");
+        c.wanted = true;
+    };
+    assert_eq!(why(named), reason, "the leader could not send it the rest");
+    may(|c| {
+        named(c);
+        c.leader_runs = false;
+    });
+    let streamed = |c: &mut Case| {
+        planned(c, "streaming");
+        c.leader_runs = false;
+    };
+    assert_eq!(why(streamed), reason, "it gets no WAL any more");
+}
+
+/// A member that the operator names leads with what it has, as in Patroni; no leader stops for it.
+#[test]
+fn an_older_timeline_is_refused_where_that_is_configured() {
+    let old = |c: &mut Case| {
+        c.sql().timeline = 2;
+        c.dynamic.check_timeline = true;
+    };
+    let (timeline, position, lag_bytes) = (2, Lsn(5_000_000), 0);
+    let reason = Ineligible::OlderTimeline { timeline, position, lag_bytes };
+    assert_eq!(why(old), reason);
+    let named = |c: &mut Case, leader_runs| {
+        old(c);
+        (c.wanted, c.leader_runs) = (true, leader_runs);
+    };
+    may(|c| named(c, false));
+    assert_eq!(why(|c| named(c, true)), reason);
+    may(|c| {
+        old(c);
+        c.dynamic.check_timeline = false;
+    });
+}
+
+/// It acknowledges nothing: the furthest member gets the rest from the remote.
+#[test]
+fn in_a_standby_cluster_neither_lag_nor_timeline_nor_mode_bind() {
+    let follows = |c: &mut Case| {
+        c.dynamic.standby_cluster = Some(StandbyCluster::default());
+        c.dynamic.synchronous_mode = SynchronousMode::On;
+        c.dynamic.check_timeline = true;
+        let sync_standby = vec![String::from("c")];
+        c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
+        (c.sql().timeline, c.sql().receive_lsn) = (2, Lsn(1));
+        // The start of timeline 2 is not known.
+        c.cluster.timelines.note(3, &[Switch { timeline: 1, at: Lsn(9) }]);
+    };
+    may(follows);
+    let leaves = |c: &mut Case| {
+        follows(c);
+        c.dynamic.standby_cluster = None;
+    };
+    assert!(matches!(why(leaves), Ineligible::UnknownTimeline { .. }));
+}
+
+#[test]
+fn check_timeline_admits_a_member_on_the_newest_timeline() {
+    may(|c| c.dynamic.check_timeline = true);
+}

@@ -1,0 +1,179 @@
+//! Who may lead where the log says of a synchronous set that all but `quorum` of its members hold
+//! every acknowledged commit.
+use super::position::{kept, led};
+use super::{Candidate, Election, Ineligible, Kept};
+use crate::cluster::facts::Facts;
+use crate::cluster::state::Sync;
+use crate::postgres::state::PgState;
+
+/// Checks that the member `judged` of the set, which has kept `own`, holds everything: enough others answer
+/// that one of them must hold everything, or the last leader does, and none of them is further. Those
+/// that may not lead count as well (QC-36, QC-50), those that may still confirm commits do not.
+///
+/// # Errors
+/// Too few answer, or one of them is further, or still streams from the last leader.
+pub(super) fn holds_everything(
+    election: &Election,
+    all: &[Candidate],
+    sync: &Sync,
+    (judged, own): (&str, Kept),
+) -> Result<(), Ineligible> {
+    let heard = |name: &String| {
+        let member = all.iter().find(|candidate| candidate.member.name == *name)?;
+        Some((member, member.fresh?))
+    };
+    let position = |name: &String| {
+        let (member, facts) = heard(name).filter(|(_, facts)| has_left(sync, facts))?;
+        position(election, sync, member, facts)
+    };
+    let answers: Vec<(&String, Kept)> =
+        sync.sync_standby.iter().filter_map(|name| Some((name, position(name)?))).collect();
+    let (answered, needed) = (answers.len(), sync.quorum as usize + 1);
+    // A leader that runs sends the rest before its shutdown ends.
+    let leader = position(&sync.leader).filter(|_| !election.leader_runs);
+    if leader.is_none() && answered < needed {
+        let streams = |name: &&String| {
+            heard(name).is_some_and(|(_, facts)| facts.sql.is_some() && !has_left(sync, facts))
+        };
+        // If it does so itself, that is said.
+        let first = sync.sync_standby.iter().filter(streams).min_by_key(|name| *name != judged);
+        return Err(match first {
+            Some(name) if name == judged => Ineligible::Streams,
+            Some(name) => Ineligible::StillStreams { name: name.clone() },
+            None => Ineligible::NoQuorum { answered, needed },
+        });
+    }
+    let further = answers.into_iter().chain(leader.map(|at| (&sync.leader, at)));
+    match further.filter(|_| !election.leader_runs).find(|(_, at)| *at > own) {
+        Some((name, (_, at))) => {
+            Err(Ineligible::BehindAnother { name: name.clone(), position: at })
+        }
+        None => Ok(()),
+    }
+}
+
+/// True once nothing is confirmed any more to the leader that the set belongs to: its position is final. That
+/// leader itself has stopped writing when it is a standby.
+fn has_left(sync: &Sync, facts: &Facts) -> bool {
+    if facts.name == sync.leader && sync.ended_at > 0 {
+        return facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
+    }
+    facts.detached_at >= sync.ended_at
+}
+
+/// The part of its position that counts; `None` where its PostgreSQL does not answer, another copy
+/// lies there, it may hold more, or its timeline is not known.
+fn position(
+    election: &Election,
+    sync: &Sync,
+    candidate: &Candidate,
+    facts: &Facts,
+) -> Option<Kept> {
+    let sql = facts.sql.as_ref().filter(|_| facts.state == PgState::Running)?;
+    let is_it = sync.copies.get(&facts.name).is_none_or(|copy| *copy == facts.copy);
+    let (timeline, position) = led(election, candidate.member, sql)?;
+    let at = kept(election, candidate.member, timeline, position);
+    at.ok().filter(|_| is_it && !sql.end_is_unknown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::config::Dynamic;
+    use crate::postgres::wal::lsn::Lsn;
+
+    fn at(position: u64) -> Facts {
+        let receive_lsn = Lsn(position);
+        let sql = SqlFacts { in_recovery: true, timeline: 3, receive_lsn, ..SqlFacts::default() };
+        Facts { state: PgState::Running, sql: Some(sql), ..Facts::default() }
+    }
+
+    /// Judges b, which is at 50, by what a, b and c answer. The set is that of a, with b and c.
+    fn judge(
+        ended_at: u64,
+        heard: [Option<Facts>; 3],
+        leader_runs: bool,
+    ) -> Result<(), Ineligible> {
+        let (cluster, dynamic) = (ClusterState::default(), Dynamic::default());
+        let (leader, sync_standby) = ("a".into(), vec![String::from("b"), String::from("c")]);
+        let sync = Sync { leader, sync_standby, quorum: 1, ended_at, ..Sync::default() };
+        let members = ["a", "b", "c"].map(|name| Member { name: name.into(), ..Member::default() });
+        let all = [0, 1, 2].map(|at: usize| {
+            let fresh = heard[at].as_ref();
+            Candidate { id: at as u64, member: &members[at], fresh }
+        });
+        let election = Election {
+            cluster: &cluster,
+            dynamic: &dynamic,
+            timelines: &cluster.timelines,
+            optime: Lsn(50),
+            timeline: 3,
+            led_on: None,
+            wanted: None,
+            forced: false,
+            leader_runs,
+        };
+        holds_everything(&election, &all, &sync, ("b", (3, Lsn(50))))
+    }
+
+    /// One that has stopped writing holds everything itself.
+    /// Spec: QC-36, QC-38.
+    #[test]
+    fn the_last_leader_answers_for_the_others_unless_it_still_runs() {
+        let judged = |leader: Option<u64>, other: Option<u64>, leader_runs| {
+            judge(0, [leader.map(at), Some(at(50)), other.map(at)], leader_runs)
+        };
+        let few = Ineligible::NoQuorum { answered: 1, needed: 2 };
+        assert_eq!(judged(Some(50), None, false), Ok(()));
+        assert_eq!(judged(None, None, false), Err(few.clone()));
+        assert_eq!(judged(Some(50), None, true), Err(few));
+        assert_eq!((judged(None, Some(50), false), judged(None, Some(60), true)), (Ok(()), Ok(())));
+        let (name, position) = (String::from("a"), Lsn(60));
+        let behind = Ineligible::BehindAnother { name, position };
+        assert_eq!(judged(Some(60), None, false), Err(behind));
+    }
+
+    /// The last leader may be suspended. With a standby that still streams it would acknowledge what the next one
+    /// lacks. Promise P2.
+    #[test]
+    fn who_may_still_confirm_commits_does_not_count() {
+        let (few, end) = (Ineligible::NoQuorum { answered: 1, needed: 2 }, 30);
+        let named =
+            |name: &str, detached_at| Some(Facts { name: name.into(), detached_at, ..at(50) });
+        let judged = |b, c| judge(end, [None, named("b", b), named("c", c)], false);
+        let other = Err(Ineligible::StillStreams { name: "c".into() });
+        assert_eq!(judged(30, 31), Ok(()));
+        assert_eq!((judged(30, 29), judged(0, 30)), (other, Err(Ineligible::Streams)));
+        assert_eq!(judged(0, 29), Err(Ineligible::Streams), "both of them");
+        // The leader itself has gone on, and either writes still or has become a standby.
+        let beside = |in_recovery| {
+            let sql = SqlFacts { in_recovery, timeline: 3, ..SqlFacts::default() };
+            let leader = named("a", 0).map(|facts| Facts { sql: Some(sql), ..facts });
+            judge(end, [leader, named("b", 30), None], false)
+        };
+        assert_eq!((beside(true), beside(false)), (Ok(()), Err(few)));
+    }
+
+    #[test]
+    fn only_the_named_copy_that_answers_has_a_position() {
+        let (cluster, dynamic) = (ClusterState::default(), Dynamic::default());
+        let (last, request) = (Default::default(), Default::default());
+        let about = (&last, &cluster.timelines);
+        let election = Election::of_request((&cluster, &dynamic), about, &request);
+        let sync = Sync { copies: [(String::from("b"), 7)].into(), ..Sync::default() };
+        let member = Member::default();
+        let found = |facts: Facts| {
+            let candidate = Candidate { id: 1, member: &member, fresh: None };
+            position(&election, &sync, &candidate, &facts)
+        };
+        let named = |name: &str, copy| Facts { name: name.into(), copy, ..at(50) };
+        assert_eq!((found(named("b", 7)), found(named("b", 8))), (Some((3, Lsn(50))), None));
+        assert_eq!(found(named("c", 8)), Some((3, Lsn(50))), "it had no number then");
+        assert_eq!(found(Facts { state: PgState::Stopped, ..named("b", 7) }), None);
+        let mut late = named("b", 7);
+        late.sql.iter_mut().for_each(|sql| sql.end_is_unknown = true);
+        assert_eq!(found(late), None, "it may have confirmed more");
+    }
+}

@@ -1,0 +1,140 @@
+//! Who may lead in synchronous mode.
+use super::tests::{Case, may, sound, why};
+use super::*;
+use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
+use crate::postgres::wal::timeline_history::Switch;
+
+#[test]
+fn outside_the_synchronous_set_only_a_failover_leads() {
+    let outside = |c: &mut Case| {
+        c.dynamic.synchronous_mode = SynchronousMode::On;
+        let sync_standby = vec![String::from("c")];
+        c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
+    };
+    let sync_standby = vec![String::from("c")];
+    assert_eq!(why(outside), Ineligible::NotSynchronous { sync_standby: sync_standby.clone() });
+    let switchover = |c: &mut Case| {
+        outside(c);
+        c.wanted = true;
+    };
+    assert_eq!(why(switchover), Ineligible::NotSynchronous { sync_standby });
+    may(|c| {
+        switchover(c);
+        c.forced = true;
+    });
+    let copied = |c: &mut Case| {
+        outside(c);
+        let sync = c.cluster.sync.as_mut().expect("one");
+        sync.sync_standby = vec![String::from("b")];
+        sync.copies = [(String::from("b"), 8)].into();
+    };
+    assert_eq!(why(copied), Ineligible::OtherCopy { copy: 7, synchronous: 8 });
+}
+
+/// Found by a seed: the last leader's unacknowledged tail kept its only synchronous standby from
+/// leading for ever.
+#[test]
+fn a_synchronous_standby_may_lack_what_was_never_acknowledged() {
+    let behind = |c: &mut Case| {
+        c.dynamic.synchronous_mode = SynchronousMode::On;
+        let sync_standby = vec![String::from("b")];
+        c.cluster.sync = Some(Sync { leader: "a".into(), sync_standby, ..Sync::default() });
+        c.sql().receive_lsn = Lsn(1);
+    };
+    may(behind);
+    let leader_runs = |c: &mut Case| {
+        behind(c);
+        c.leader_runs = true;
+    };
+    assert!(matches!(why(leader_runs), Ineligible::Lags { .. }));
+    let without_a_set = |c: &mut Case| {
+        behind(c);
+        c.cluster.sync = None;
+    };
+    assert!(matches!(why(without_a_set), Ineligible::Lags { .. }));
+}
+
+/// The lease was granted to a, whose timeline was to be 5. While that has not begun, a has
+/// acknowledged nothing, and the set before it counts.
+#[test]
+fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
+    let sync_standby = vec![String::from("b")];
+    let before = Sync { leader: "c".into(), sync_standby, ..Sync::default() };
+    let granted = before.clone().granted("a".into(), Some(7), 5);
+    let member = Member { name: "a".into(), ..Member::default() };
+    let holds = |copy, data, timeline| {
+        let sql = SqlFacts { in_recovery: true, timeline, ..SqlFacts::default() };
+        let sql = Some(sql).filter(|_| timeline > 0);
+        let facts = Facts { copy, data, sql, ..Facts::default() };
+        let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
+        in_force(&granted, &[leader]) == &before
+    };
+    assert!(holds(7, DataDirectory::Unknown, 4), "it still follows the timeline before");
+    assert!(!holds(7, DataDirectory::Unknown, 5), "it has led on its own");
+    assert!(!holds(7, DataDirectory::Unknown, 0), "it does not answer: it may have led");
+    assert!(!holds(8, DataDirectory::Unknown, 4), "another copy: the granted one may have led");
+    assert!(holds(7, DataDirectory::Incomplete, 0), "an unfinished copy is never promoted");
+    assert!(!holds(0, DataDirectory::Incomplete, 0), "it has no number to go by");
+    for (in_recovery, timeline) in [(false, 4), (true, 0)] {
+        let sql = Some(SqlFacts { in_recovery, timeline, ..SqlFacts::default() });
+        let facts = Facts { copy: 7, sql, ..Facts::default() };
+        let leader = Candidate { id: 1, member: &member, fresh: Some(&facts) };
+        assert_eq!(in_force(&granted, &[leader]), &granted, "it writes, or says of no timeline");
+    }
+}
+
+/// Its own commits would count as that leader's, of which more could be lost than is allowed. Promise P2.
+#[test]
+fn a_second_primary_holds_nothing_of_its_timelines_leader() {
+    let left = |at| Switch { timeline: 2, at: Lsn(at) };
+    let wrote = |c: &mut Case, leader: u64| {
+        (c.sql().beside_on, c.sql().left) = (3, Some(left(4_990_000)));
+        c.cluster.timelines.note(3, &[left(leader)]);
+    };
+    assert_eq!(why(|c| wrote(c, 4_990_000)), Ineligible::WroteBeside);
+    let unread = |c: &mut Case| {
+        wrote(c, 4_990_000);
+        c.sql().beside_on = ANY_TIMELINE;
+    };
+    assert_eq!(why(unread), Ineligible::WroteBeside, "it may have been one");
+    may(|c| {
+        wrote(c, 4_990_000);
+        c.wanted = true; // the operator takes it as it is
+    });
+    let mut apart = sound();
+    wrote(&mut apart, 4_995_000);
+    assert_eq!(apart.judged(), Ok((2, Lsn(4_990_000))), "its history tells the two apart");
+}
+
+#[test]
+fn without_a_quorum_a_standby_leads_though_another_is_further() {
+    let c = sound();
+    let judged = |quorum| {
+        let mut case = sound();
+        let sync_standby = vec![String::from("b"), String::from("c")];
+        let sync = Sync { leader: "a".into(), sync_standby, quorum, ..Sync::default() };
+        case.cluster.sync = Some(sync);
+        case.dynamic.synchronous_mode = SynchronousMode::On;
+        case.sql().receive_lsn = Lsn(4_999_999);
+        let other = Member { name: "c".into(), ..Member::default() };
+        let all = [
+            Candidate { id: 2, member: &case.member, fresh: case.facts.as_ref() },
+            Candidate { id: 3, member: &other, fresh: c.facts.as_ref() },
+        ];
+        let election = Election {
+            cluster: &case.cluster,
+            dynamic: &case.dynamic,
+            timelines: &case.cluster.timelines,
+            optime: Lsn(5_000_000),
+            timeline: 3,
+            led_on: None,
+            wanted: None,
+            forced: false,
+            leader_runs: false,
+        };
+        eligible(&election, &all, &all[0])
+    };
+    assert_eq!(judged(0), Ok((3, Lsn(4_999_999))), "each holds every commit");
+    let (name, position) = (String::from("c"), Lsn(5_000_000));
+    assert_eq!(judged(1), Err(Ineligible::BehindAnother { name, position }));
+}

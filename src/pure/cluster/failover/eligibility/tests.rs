@@ -1,0 +1,282 @@
+//! One case for every reason, and for everything that may differ between those who ask.
+use serde_json::json;
+
+use super::*;
+use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
+use crate::cluster::state::{Failsafe, Initialize, Lease, Pause, Purpose, Status};
+use crate::postgres::state::PgState;
+
+pub(super) const LIMIT: u64 = 1_048_576;
+
+/// A member, its facts, and the cluster: all well, and to be changed by each test.
+pub(super) struct Case {
+    pub(super) cluster: ClusterState,
+    pub(super) dynamic: Dynamic,
+    pub(super) member: Member,
+    pub(super) facts: Option<Facts>,
+    pub(super) wanted: bool,
+    pub(super) forced: bool,
+    pub(super) leader_runs: bool,
+}
+
+pub(super) fn sound() -> Case {
+    let sql = SqlFacts {
+        in_recovery: true,
+        system_identifier: "771".into(),
+        timeline: 3,
+        receive_lsn: Lsn(5_000_000),
+        ..SqlFacts::default()
+    };
+    let facts = Facts {
+        has_postgres: true,
+        state: PgState::Running,
+        copy: 7,
+        sql: Some(sql),
+        ..Facts::default()
+    };
+    Case {
+        cluster: ClusterState {
+            initialize: Initialize::Done { system_identifier: "771".into() },
+            ..ClusterState::default()
+        },
+        dynamic: Dynamic::from_value(None),
+        member: Member { name: "b".into(), ..Member::default() },
+        facts: Some(facts),
+        wanted: false,
+        forced: false,
+        leader_runs: false,
+    }
+}
+
+impl Case {
+    pub(super) fn facts(&mut self) -> &mut Facts {
+        self.facts.as_mut().expect("facts")
+    }
+
+    pub(super) fn sql(&mut self) -> &mut SqlFacts {
+        self.facts().sql.as_mut().expect("SQL facts")
+    }
+
+    pub(super) fn judged(&self) -> Result<Kept, Ineligible> {
+        let candidate = Candidate { id: 2, member: &self.member, fresh: self.facts.as_ref() };
+        let election = Election {
+            cluster: &self.cluster,
+            dynamic: &self.dynamic,
+            timelines: &self.cluster.timelines,
+            optime: Lsn(5_000_000),
+            timeline: 3,
+            led_on: Some(3),
+            wanted: self.wanted.then_some("b"),
+            forced: self.forced,
+            leader_runs: self.leader_runs,
+        };
+        eligible(&election, &[candidate], &candidate)
+    }
+}
+
+pub(super) fn why(bend: impl FnOnce(&mut Case)) -> Ineligible {
+    let mut case = sound();
+    bend(&mut case);
+    case.judged().expect_err("it may not lead")
+}
+
+pub(super) fn may(bend: impl FnOnce(&mut Case)) {
+    let mut case = sound();
+    bend(&mut case);
+    assert!(case.judged().is_ok(), "{:?}", case.judged());
+}
+
+#[test]
+fn a_sound_member_may_lead_where_it_stands() {
+    assert_eq!(sound().judged(), Ok((3, Lsn(5_000_000))));
+}
+
+/// Spec: HK-3.
+#[test]
+fn who_was_told_not_to_lead_does_not() {
+    let declined = why(|c| c.facts().pre_promote_failed = Some("10:00".into()));
+    assert_eq!(declined.to_string(), "its pre_promote failed at 10:00");
+}
+
+/// Spec: TG-4, WD-5.
+#[test]
+fn what_a_member_is_and_wants_comes_first() {
+    assert_eq!(why(|c| c.member.witness = true), Ineligible::Witness);
+    assert_eq!(why(|c| c.facts().has_postgres = false), Ineligible::Witness);
+    assert_eq!(why(|c| c.facts = None), Ineligible::NotHeard);
+    assert_eq!(why(|c| c.facts().leaving = true), Ineligible::Leaving);
+    let tag = |c: &mut Case| c.facts().tags.insert("nofailover".into(), json!(true));
+    assert_eq!(why(tag), Ineligible::Nofailover);
+    assert_eq!(why(|c| c.facts().watchdog_failed = true), Ineligible::WatchdogUnusable);
+    assert_eq!(why(|c| c.facts().disk_hangs = true), Ineligible::DiskHangs);
+    assert_eq!(why(|c| c.facts().postmaster_hangs = true), Ineligible::PostmasterHangs);
+    assert_eq!(why(|c| c.facts().phase = Phase::Rebuilding), Ineligible::Rebuilding);
+    // An operator's order changes nothing about it.
+    let ordered = |c: &mut Case| {
+        (c.wanted, c.forced) = (true, true);
+        c.facts().watchdog_failed = true;
+    };
+    assert_eq!(why(ordered), Ineligible::WatchdogUnusable);
+    let tagged = |c: &mut Case| {
+        ordered(c);
+        tag(c);
+    };
+    assert_eq!(why(tagged), Ineligible::Nofailover);
+    let mut broken = sound();
+    broken.facts().watchdog_failed = true;
+    let creates = |case: &Case| may_create(&case.member, case.facts.as_ref()).err();
+    assert_eq!(creates(&broken), None, "its attempt says which device");
+    broken.facts().leaving = true;
+    assert_eq!(creates(&broken), Some(Ineligible::Leaving));
+}
+
+/// The last leader may write on for as long as those answer that it has named.
+#[test]
+fn in_failsafe_mode_only_those_may_lead_that_the_last_leader_named() {
+    let named = |c: &mut Case, id| {
+        c.cluster.failsafe = Some(Failsafe { members: [id].into(), ..Failsafe::default() });
+    };
+    may(|c| named(c, 2));
+    assert_eq!(why(|c| named(c, 1)), Ineligible::OutsideFailsafe { released: false });
+    let ordered = |c: &mut Case| {
+        c.cluster.members.insert(2, c.member.clone());
+        c.wanted = true;
+        named(c, 1);
+    };
+    assert_eq!(why(ordered), Ineligible::OutsideFailsafe { released: false });
+}
+
+/// No member writes, and only the operator can know what its copy is worth.
+/// Spec: FS-4.
+#[test]
+fn after_a_release_a_later_member_waits_for_an_order() {
+    let released = |c: &mut Case| {
+        c.cluster.members.insert(2, c.member.clone());
+        c.cluster.failsafe = Some(Failsafe { released: true, ..Failsafe::default() });
+    };
+    assert_eq!(why(released), Ineligible::OutsideFailsafe { released: true });
+    may(|c| {
+        released(c);
+        c.wanted = true;
+    });
+}
+
+/// The arbiter chose it, the log refused the grant, and so on. A leader would even stop for it.
+#[test]
+fn a_member_that_is_to_be_removed_does_not_lead() {
+    let removes = |c: &mut Case, id| drop(c.cluster.removing.insert(id, String::from("b")));
+    assert_eq!(why(|c| removes(c, 2)), Ineligible::IsRemoved);
+    may(|c| removes(c, 1));
+}
+
+#[test]
+fn only_a_postgresql_that_answers_may_lead() {
+    let state = PgState::Stopped;
+    let down = |c: &mut Case| c.facts().state = PgState::Stopped;
+    assert_eq!(why(down), Ineligible::NotAnswering { state });
+    let empty = |c: &mut Case| {
+        (c.facts().state, c.facts().sql) = (PgState::Stopped, None);
+        c.facts().data = DataDirectory::Incomplete;
+    };
+    assert_eq!(why(empty), Ineligible::NoCompleteCopy { state });
+    may(|c| c.facts().data = DataDirectory::Incomplete);
+    let denied = |c: &mut Case| {
+        c.facts().sql = None;
+        c.facts().sql_failure = Some(SqlFailure { text: "no".into(), denied: true });
+    };
+    assert_eq!(why(denied), Ineligible::Denied { failure: "no".into() });
+}
+
+/// The old leader may take its own lease again; beside a leader that runs, a member that accepts
+/// writes is no candidate.
+#[test]
+fn beside_a_leader_only_a_standby_may_lead() {
+    let writes = |c: &mut Case, leader_runs| {
+        (c.sql().in_recovery, c.sql().flush_lsn) = (false, Lsn(5_000_000));
+        c.leader_runs = leader_runs;
+    };
+    may(|c| writes(c, false));
+    assert_eq!(why(|c| writes(c, true)), Ineligible::NotStandby);
+}
+
+#[test]
+fn another_clusters_data_may_not_lead() {
+    let system_identifier = String::from("9");
+    let foreign = |c: &mut Case| c.sql().system_identifier = "9".into();
+    assert_eq!(why(foreign), Ineligible::ForeignCluster { system_identifier });
+}
+
+/// Another one would have to give up what was written by hand on the named one, which may only be restarting.
+/// Spec: PA-30.
+#[test]
+fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
+    let judged = |handing_over, member: &str, wanted| {
+        let mut case = sound();
+        case.cluster.pause = Some(Pause { handing_over, ..Pause::default() });
+        (case.member.name, case.wanted) = (member.into(), wanted);
+        case.judged().err()
+    };
+    assert_eq!(judged(false, "c", true), Some(Ineligible::NotNamed));
+    assert_eq!(judged(false, "b", true), None);
+    assert_eq!(judged(true, "c", true), None, "a leader has stopped for it");
+    assert_eq!(judged(false, "c", false), None, "none was named");
+}
+
+/// The arbiter judges in the same way once the leader has stopped.
+#[test]
+fn an_election_follows_from_the_request_for_it() {
+    let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
+    let status = Status { optime: Lsn(900), timeline: 5 };
+    let (led, dynamic) =
+        (ClusterState { lease, status, ..ClusterState::default() }, Dynamic::default());
+    let free = ClusterState { lease: None, ..led.clone() };
+    let of = |cluster: &ClusterState, on, leader: Option<&str>| {
+        let (leader, candidate) = (leader.map(str::to_owned), Some(String::from("b")));
+        let request = FailoverRequest { leader, candidate, scheduled_at: None };
+        let last = LastLeader { epoch: 4, on, at: Lsn(700), left: None };
+        let about = (&last, &cluster.timelines);
+        let made = Election::of_request((cluster, &dynamic), about, &request);
+        assert_eq!((made.wanted, made.optime), (Some("b"), Lsn(900)));
+        (made.timeline, made.forced, made.leader_runs)
+    };
+    assert_eq!((of(&led, 3, Some("a")), of(&free, 6, None)), ((5, false, true), (6, true, false)));
+}
+
+/// An operator reads the rule as one sentence, with its figures beside it.
+/// Spec: QC-51.
+#[test]
+fn a_reason_is_a_sentence_with_its_figures() {
+    let lags = Ineligible::Lags { timeline: 3, position: Lsn(16), lag_bytes: 5 };
+    assert_eq!(lags.to_string(), "lags more than maximum_lag_on_failover");
+    assert_eq!(lags.inputs(), "timeline=3 position=0/10 lag_bytes=5");
+    assert_eq!(Ineligible::Witness.inputs(), "");
+    let few = Ineligible::NoQuorum { answered: 1, needed: 2 };
+    assert_eq!(few.to_string(), "too few of the synchronous set answer");
+    assert_eq!(few.inputs(), "answered=1 needed=2");
+}
+
+#[test]
+fn each_reason_has_its_figures() {
+    let (timeline, position, state) = (3, Lsn(16), PgState::Stopped);
+    let names = |names: [&str; 2]| names.map(str::to_owned).to_vec();
+    for (reason, figures) in [
+        (Ineligible::NoCompleteCopy { state }, "stopped"),
+        (Ineligible::NotAnswering { state }, "stopped"),
+        (Ineligible::Denied { failure: "no".into() }, "no"),
+        (Ineligible::UnknownTimeline { timeline, position }, "timeline=3 position=0/10"),
+        (Ineligible::ForeignCluster { system_identifier: "7".into() }, "system_identifier=7"),
+        (Ineligible::NotSynchronous { sync_standby: names(["a", "b"]) }, "sync_standby=a,b"),
+        (Ineligible::StillStreams { name: "a".into() }, "member=a"),
+        (Ineligible::BehindAnother { name: "a".into(), position }, "member=a position=0/10"),
+        (
+            Ineligible::OlderTimeline { timeline, position, lag_bytes: 5 },
+            "timeline=3 position=0/10 lag_bytes=5",
+        ),
+        (
+            Ineligible::OtherCopy { copy: 7, synchronous: 8 },
+            "copy=0000000000000007 synchronous=0000000000000008",
+        ),
+    ] {
+        assert_eq!(reason.inputs(), figures, "{reason}");
+    }
+}

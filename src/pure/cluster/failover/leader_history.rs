@@ -1,0 +1,143 @@
+//! The changes of leader that the log remembers: their phases, and what the new leaders lacked.
+use super::data_loss::Loss;
+use super::phases::LeaderChange;
+use crate::cluster::state::ClusterState;
+use crate::cluster::state::command::Outcome;
+use crate::postgres::wal::timeline_history::Switch;
+use crate::problem::Problem;
+
+/// Changes of leader that are kept.
+const CHANGES_MAX: usize = 100;
+
+impl ClusterState {
+    /// The change of leader by which this timeline was left at this position.
+    pub fn change_at(&self, left: Switch) -> Option<&LeaderChange> {
+        self.leader_changes.iter().rev().find(|change| change.left == Some(left))
+    }
+
+    pub(crate) fn note_phases(&mut self, change: LeaderChange) -> Outcome {
+        if self.leader_changes.iter().any(|known| known.epoch == change.epoch) {
+            return Outcome::refused("these phases are known");
+        }
+        self.leader_changes.push(change);
+        let excess = self.leader_changes.len().saturating_sub(CHANGES_MAX);
+        self.leader_changes.drain(..excess);
+        Outcome::Done
+    }
+
+    /// Checks that this says more than the log knows of the loss.
+    ///
+    /// # Errors
+    /// It does not, or a member could not read it.
+    pub fn check_loss(&self, loss: &Loss) -> Result<(), Problem> {
+        self.check_takes_events()?;
+        let known = self.losses.iter().find(|known| known.left == loss.left);
+        match known.is_none_or(|known| loss.adds_to(known)) {
+            true => Ok(()),
+            false => Err("as much is known of this loss".into()),
+        }
+    }
+
+    pub(crate) fn note_loss(&mut self, mut loss: Loss) -> Outcome {
+        if let Err(why) = self.check_loss(&loss) {
+            return Outcome::refused(why);
+        }
+        if let Some(known) = self.losses.iter().position(|known| known.left == loss.left) {
+            loss.bytes = loss.bytes.max(self.losses.remove(known).bytes);
+        }
+        self.losses.push(loss);
+        let excess = self.losses.len().saturating_sub(CHANGES_MAX);
+        self.losses.drain(..excess);
+        Outcome::Done
+    }
+
+    /// A new leader has begun its timeline: notes what it lacks of the position that the one before had reported.
+    pub(crate) fn note_last_report(&mut self, at: &str) {
+        let (timeline, end) = (self.status.timeline, self.status.optime);
+        let kept = self.timelines.kept(timeline, end).filter(|_| timeline > 0);
+        let Some((timeline, kept)) = kept.filter(|(_, kept)| *kept < end) else { return };
+        let left = Switch { timeline, at: kept };
+        self.note_loss(Loss { at: at.to_owned(), left, bytes: end.since(kept), found: None });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::failover::data_loss::Found;
+    use crate::cluster::membership::node_key::NodeKey;
+    use crate::cluster::state::command::Command;
+    use crate::cluster::state::{HistoryRow, Member, Status};
+    use crate::postgres::wal::lsn::Lsn;
+
+    #[test]
+    fn each_change_is_kept_once_and_the_oldest_make_room() {
+        let mut state = ClusterState::default();
+        let left = |at| Switch { timeline: 1, at: Lsn(at) };
+        let change = |epoch| {
+            let left = Some(left(epoch));
+            LeaderChange { epoch, left, ..LeaderChange::default() }
+        };
+        for epoch in 1..=102 {
+            assert_eq!(state.note_phases(change(epoch)), Outcome::Done);
+        }
+        assert!(matches!(state.note_phases(change(102)), Outcome::Refused(_)));
+        assert_eq!((state.leader_changes.len(), state.leader_changes[0].epoch), (CHANGES_MAX, 3));
+        let found = |at| state.change_at(left(at)).map(|change| change.epoch);
+        assert_eq!((found(7), found(2)), (Some(7), None));
+    }
+
+    /// a had reported 900 when its lease ended, and b went on from 700. a's data are back later.
+    #[test]
+    fn a_loss_is_known_by_the_last_report_and_then_by_the_data() {
+        let member = |name: &str| Member {
+            name: name.into(),
+            key: Some(NodeKey([7; 32])),
+            ..Member::default()
+        };
+        let members = [(1, member("a")), (2, member("b"))].into();
+        let status = Status { optime: Lsn(900), timeline: 1 };
+        let mut state = ClusterState { members, status, ..ClusterState::default() };
+        let left = Switch { timeline: 1, at: Lsn(700) };
+        let row = HistoryRow {
+            timeline: 1,
+            lsn: left.at,
+            reason: String::new(),
+            timestamp: String::from("then"),
+            new_leader: String::from("b"),
+        };
+        let begun = Command::AddHistory { row, timeline: 2, way: vec![left] };
+        let known = |state: &ClusterState| {
+            let known = state.losses.iter();
+            known.map(|loss| (loss.left, loss.bytes, loss.found.clone())).collect::<Vec<_>>()
+        };
+        assert_eq!(state.apply(1, begun.clone()), Outcome::Done);
+        assert_eq!((known(&state), &*state.losses[0].at), (vec![(left, 200, None)], "then"));
+        let found = |member: &str, commits| Found { member: member.into(), commits };
+        let counted = |member: &str, bytes, commits| {
+            let found = Some(found(member, commits));
+            Command::NoteLoss { loss: Loss { at: String::from("later"), left, bytes, found } }
+        };
+        assert!(matches!(state.apply_of(1, 2, counted("b", 950, 9)), Outcome::Refused(_)));
+        assert_eq!(state.apply_of(1, 3, counted("a", 950, 3)), Outcome::Done);
+        assert_eq!(known(&state), [(left, 950, Some(found("a", 3)))]);
+        assert!(matches!(state.apply_of(2, 4, counted("b", 990, 1)), Outcome::Refused(_)));
+        assert_eq!(state.apply(5, begun), Outcome::Done);
+        assert_eq!(known(&state), [(left, 950, Some(found("a", 3)))], "proposed once more");
+    }
+
+    /// WAL that the new leader holds is not lost; a leader that reported nothing is not guessed at.
+    #[test]
+    fn no_loss_is_made_up() {
+        let lost = |timeline, reported| {
+            let status = Status { optime: Lsn(reported), timeline };
+            let member = Member { key: Some(NodeKey([7; 32])), ..Member::default() };
+            let members = [(1, member)].into();
+            let mut state = ClusterState { members, status, ..ClusterState::default() };
+            state.timelines.note(2, &[Switch { timeline: 1, at: Lsn(700) }]);
+            state.note_last_report("");
+            state.losses.len()
+        };
+        assert_eq!((lost(1, 700), lost(1, 701), lost(2, 900), lost(0, 900)), (0, 1, 0, 0));
+    }
+}

@@ -1,0 +1,305 @@
+//! What the log refuses while the cluster is paused, and how a pause ends.
+use serde_json::json;
+
+use super::*;
+use crate::cluster::state::command::Command;
+use crate::cluster::state::{
+    Decision, FailoverRequest, Failsafe, Initialize, Lease, Member, Purpose,
+};
+use crate::postgres::wal::lsn::Lsn;
+
+fn led() -> ClusterState {
+    let member = |name: &str| Member { name: name.into(), ..Member::default() };
+    ClusterState {
+        members: [(1, member("n1")), (2, member("n2"))].into(),
+        initialize: Initialize::Done { system_identifier: "771".into() },
+        epoch: 4,
+        lease: Some(Lease::new(1, 4, 6000, Purpose::Lead)),
+        config: Some(json!({"ttl": 6})),
+        config_version: 9,
+        ..ClusterState::default()
+    }
+}
+
+fn patch(state: &mut ClusterState, index: u64, pause: serde_json::Value) {
+    let patch = json!({"pause": pause});
+    assert_eq!(state.apply(index, Command::PatchConfig { patch }), Outcome::Done);
+}
+
+fn over(judged_at: Option<u64>) -> Command {
+    Command::LeaseOver { epoch: 4, reason: String::new(), last: None, judged_at }
+}
+
+fn grant(state: &ClusterState, holder: u64) -> Command {
+    let decision = Decision {
+        epoch: state.epoch + 1,
+        winner: None,
+        reason: String::new(),
+        verdicts: vec![],
+        at: String::new(),
+    };
+    Command::Grant {
+        epoch: state.epoch + 1,
+        holder,
+        ttl_ms: 6000,
+        purpose: Purpose::Lead,
+        decision,
+        timeline: 0,
+        copy: None,
+        config_version: None,
+    }
+}
+
+fn is_refused(state: &ClusterState, command: Command) -> bool {
+    matches!(state.clone().apply(99, command), Outcome::Refused(_))
+}
+
+fn release(hand_over_to: Option<&str>) -> Command {
+    let hand_over_to = hand_over_to.map(str::to_owned);
+    Command::Release {
+        epoch: 4,
+        reason: String::new(),
+        shutdown: None,
+        hand_over_to,
+        carried_out: false,
+    }
+}
+
+/// Promise P1: an end that was judged before the pause may lie in the log for long, and the holder's guard has had no
+/// deadline since.
+/// Spec: PA-30, PA-51, PA-53.
+#[test]
+fn no_lease_ends_by_time_until_the_holders_guard_has_a_deadline() {
+    let mut state = led();
+    assert!(!is_refused(&state, over(None)), "nobody ever paused");
+    patch(&mut state, 10, json!("on"));
+    assert!(state.pause_is_in_force() && is_refused(&state, over(Some(10))));
+    patch(&mut state, 12, json!(null));
+    assert_eq!((state.is_paused(), state.pause_is_in_force()), (true, false));
+    assert_eq!(state.resume_waits_for(), Some("n1"));
+    assert!(is_refused(&state, over(Some(12))), "its guard has none yet");
+    assert!(is_refused(&state, Command::EndPause { epoch: 4, resumed: 11 }), "of another pause");
+    assert!(is_refused(&state, Command::EndPause { epoch: 3, resumed: 12 }), "of another lease");
+    assert_eq!(state.apply(13, Command::EndPause { epoch: 4, resumed: 12 }), Outcome::Done);
+    assert!(!state.is_paused());
+    assert!(is_refused(&state, over(None)) && is_refused(&state, over(Some(9))), "judged before");
+    assert!(!is_refused(&state, over(Some(13))));
+    assert!(!is_refused(&state, over(Some(10))), "whoever judged knew of the pause");
+}
+
+#[test]
+fn a_pause_that_begins_again_is_another_one() {
+    let mut state = led();
+    patch(&mut state, 10, json!(true));
+    patch(&mut state, 11, json!(true));
+    assert_eq!(state.last_pause, 10, "it goes on");
+    patch(&mut state, 12, json!(false));
+    patch(&mut state, 14, json!(true));
+    assert!(state.pause_is_in_force() && state.last_pause == 14);
+    assert!(is_refused(&state, Command::EndPause { epoch: 4, resumed: 12 }), "it came too late");
+}
+
+/// As `edit-config` does it.
+#[test]
+fn a_configuration_that_is_replaced_whole_pauses_and_resumes() {
+    let mut state = led();
+    let mut put = |index, value| {
+        let command = Command::SetConfig { value, expected: None };
+        assert_eq!(state.apply(index, command), Outcome::Done);
+        state.pause_is_in_force()
+    };
+    assert!(put(10, json!({"ttl": 6, "pause": true})) && !put(11, json!({"ttl": 6})));
+    assert_eq!(state.resume_waits_for(), Some("n1"));
+}
+
+/// The order is carried out once the next leader has begun its timeline.
+#[test]
+fn one_order_in_a_pause_leads_to_one_promotion() {
+    let mut state = led();
+    patch(&mut state, 10, json!(true));
+    assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
+    let next = grant(&state, 2);
+    assert_eq!(state.apply(12, next), Outcome::Done);
+    let left = Switch { timeline: 1, at: Lsn(7) };
+    let row = HistoryRow {
+        timeline: 1,
+        lsn: Lsn(7),
+        reason: String::new(),
+        timestamp: String::new(),
+        new_leader: String::from("n2"),
+    };
+    let began = Command::AddHistory { row, timeline: 2, way: vec![left] };
+    assert_eq!(state.apply(13, began), Outcome::Done);
+    let mut stops = release(None);
+    if let Command::Release { epoch, .. } = &mut stops {
+        *epoch = 5;
+    }
+    assert_eq!(state.apply(14, stops), Outcome::Done);
+    assert!(is_refused(&state, grant(&state, 1)), "nobody ordered that");
+}
+
+/// The order is not carried out yet: else a cluster that is paused anew has no leader until its end.
+#[test]
+fn an_order_to_hand_over_outlives_the_end_of_its_pause() {
+    let mut state = led();
+    patch(&mut state, 10, json!(true));
+    assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
+    let next = grant(&state, 2);
+    assert_eq!(state.apply(12, next), Outcome::Done);
+    patch(&mut state, 13, json!(null));
+    patch(&mut state, 14, json!(true));
+    let mut gives_up = release(None);
+    if let Command::Release { epoch, .. } = &mut gives_up {
+        *epoch = 5;
+    }
+    assert_eq!(state.apply(15, gives_up), Outcome::Done);
+    assert!(!is_refused(&state, grant(&state, 1)));
+}
+
+/// Spec: PA-30, PA-39, PA-40, PA-52.
+#[test]
+fn in_a_pause_only_an_order_leads_to_a_grant() {
+    let mut state = led();
+    patch(&mut state, 10, json!(true));
+    let mut gone = state.clone();
+    assert_eq!(gone.apply(11, release(None)), Outcome::Done);
+    assert!(is_refused(&gone, grant(&gone, 2)), "its daemon stopped, and its server had before");
+    let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
+    assert_eq!(gone.apply(12, Command::SetFailover { request }), Outcome::Done);
+    assert!(!is_refused(&gone, grant(&gone, 2)), "the operator named one");
+
+    assert_eq!(state.apply(11, release(Some("n2"))), Outcome::Done);
+    assert!(!is_refused(&state, grant(&state, 2)), "it was handed over");
+
+    patch(&mut gone, 13, json!(null));
+    assert!(!gone.is_paused(), "nobody's guard is waited for");
+}
+
+/// Spec: PA-53.
+#[test]
+fn the_operator_answers_for_a_leader_that_nobody_hears() {
+    let mut state = led();
+    let down = Command::LeaderIsDown { epoch: 4 };
+    assert!(is_refused(&state, down.clone()), "nothing waits for it");
+    patch(&mut state, 10, json!(true));
+    assert!(is_refused(&state, down.clone()), "the pause is in force");
+    patch(&mut state, 11, json!(null));
+    assert_eq!(state.apply(12, down), Outcome::Done);
+    assert!(!is_refused(&state, over(Some(12))), "its lease ends by time again");
+}
+
+/// Its lease is over, and it may go on by `failsafe_mode`: no other member is granted one before the operator's word.
+#[test]
+fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
+    let failsafe = Some(Failsafe { members: [1].into(), ..Failsafe::default() });
+    let mut state = ClusterState { failsafe, ..led() };
+    let down = |epoch| Command::LeaderIsDown { epoch };
+    assert!(is_refused(&state, down(4)), "it holds the lease");
+    state.lease = None;
+    assert!(is_refused(&state, grant(&state, 2)));
+    assert!(matches!(state.apply(11, down(3)), Outcome::Refused(_)), "another led then");
+    assert!(is_refused(&state, grant(&state, 2)), "that word changed nothing");
+    assert_eq!(state.apply(12, down(4)), Outcome::Done);
+    assert!(!is_refused(&state, grant(&state, 2)) && is_refused(&state, down(4)), "it was said");
+}
+
+/// A leader that is up after all renews its lease, and hands over: the lease ends by time only.
+/// Spec: PA-40.
+#[test]
+fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
+    let replaces = |epoch, name: &str| Command::ReplaceLeader { epoch, candidate: name.to_owned() };
+    let mut state = led();
+    assert!(is_refused(&state, replaces(4, "n2")), "there is no pause");
+    patch(&mut state, 10, json!(true));
+    assert!(is_refused(&state, replaces(3, "n2")), "of another lease");
+    assert_eq!(state.apply(11, replaces(4, "n2")), Outcome::Done);
+    assert!(state.order_in_force().is_none() && is_refused(&state, grant(&state, 2)));
+    assert!(state.replaces_leader() && !state.no_lease_ends());
+    assert!(is_refused(&state, over(Some(9))), "judged before the pause");
+    let ordered = state.clone();
+    assert_eq!(state.apply(12, over(Some(11))), Outcome::Done);
+    let named = state.order_in_force().and_then(|request| request.candidate.as_deref());
+    assert_eq!(named, Some("n2"));
+    assert_eq!(state.apply(13, grant(&state, 2)), Outcome::Done);
+    assert!(state.no_lease_ends() && state.keeps_lease(5), "the next one is kept");
+
+    let mut back = ordered.clone();
+    assert_eq!(back.apply(12, release(None)), Outcome::Done);
+    assert!(back.order_in_force().is_some(), "its daemon came back, and found nothing that runs");
+
+    let mut other = ordered.clone();
+    let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
+    assert_eq!(other.apply(12, Command::SetFailover { request }), Outcome::Done);
+    assert!(is_refused(&other, over(Some(12))), "the next order does not say so");
+    let mut dropped = ordered.clone();
+    let expected = None;
+    assert_eq!(dropped.apply(12, Command::ClearFailover { expected }), Outcome::Done);
+    assert!(is_refused(&dropped, over(Some(12))));
+    assert_eq!(dropped.apply(13, replaces(4, "n2")), Outcome::Done);
+    assert!(is_refused(&dropped, over(Some(11))), "it may have renewed its lease since");
+    assert!(!is_refused(&dropped, over(Some(13))));
+
+    let mut resumed = ordered;
+    patch(&mut resumed, 12, json!(null));
+    assert_eq!(resumed.apply(13, over(Some(12))), Outcome::Done);
+    assert!(!resumed.is_paused() && resumed.order_in_force().is_some());
+}
+
+/// A pause may end, perhaps without a leader, before a poll shows what a person has just promoted: a standby again, it
+/// would follow with its own commits.
+#[test]
+fn what_is_written_without_a_lease_counts_after_the_pause_too() {
+    let mut state = led();
+    let beside = |state: &ClusterState, member: u64, guarded: bool, timeline: u32| {
+        let sql = SqlFacts { timeline, ..SqlFacts::default() };
+        state.written_beside(member, guarded, Some(&sql))
+    };
+    assert_eq!(beside(&state, 2, false, 3), Some(3));
+    assert_eq!(beside(&state, 1, false, 3), None, "it leads");
+    assert_eq!(beside(&state, 2, true, 3), None, "it has just lost its lease");
+    assert_eq!(beside(&state, 2, false, 1), None, "an old leader");
+    assert_eq!(beside(&ClusterState::default(), 2, false, 3), None, "it is not adopted yet");
+    patch(&mut state, 10, json!(true));
+    assert_eq!(beside(&state, 2, false, 1), Some(1), "it was started without standby.signal");
+    state.lease = None;
+    assert_eq!(beside(&state, 2, false, 3), Some(3), "no member leads");
+}
+
+/// Else a new copy would replace the rewind of one that was promoted by hand, and has led since.
+#[test]
+fn a_member_has_led_where_the_log_says_that_it_began() {
+    let mut state = led();
+    let at = |timeline, lsn| Switch { timeline, at: Lsn(lsn) };
+    state.history.push(HistoryRow {
+        timeline: 2,
+        lsn: Lsn(200),
+        reason: String::new(),
+        timestamp: String::new(),
+        new_leader: String::from("n2"),
+    });
+    let way = [at(1, 100), at(2, 200)];
+    let has_led = |member: &str, way: &[Switch]| state.has_led(member, way, false);
+    assert!(has_led("n2", &way) && !has_led("n1", &way));
+    assert!(!has_led("n2", &[at(1, 100), at(2, 190)]), "another one of that number");
+    assert!(!has_led("n2", &way[..1]) && !has_led("n2", &[]));
+    assert!(!state.has_led("n1", &way, true), "another one has led there since");
+    let is_other =
+        |member: &str, beside_on| state.other_timeline(member, beside_on, (3, &way)).is_some();
+    assert!(is_other("n1", 3) && !is_other("n1", 2) && !is_other("n2", 3));
+    assert_eq!(state.other_timeline("n1", 2, (2, &way[..1])), None, "no leader has begun it");
+    let is_remembered = state.has_led("n1", &way[..1], true) && state.has_led("n1", &[], true);
+    assert!(is_remembered, "the cluster was created or adopted there");
+}
+
+/// What the order allowed would count without it: any member would be promoted, and no order asks for that.
+#[test]
+fn an_order_that_is_taken_back_in_a_pause_leads_to_no_grant() {
+    let mut state = led();
+    patch(&mut state, 10, json!(true));
+    assert_eq!(state.apply(11, release(None)), Outcome::Done);
+    let request = FailoverRequest { candidate: Some("n2".into()), ..FailoverRequest::default() };
+    assert_eq!(state.apply(12, Command::SetFailover { request }), Outcome::Done);
+    assert!(!is_refused(&state, grant(&state, 2)));
+    assert_eq!(state.apply(13, Command::ClearFailover { expected: None }), Outcome::Done);
+    assert!(is_refused(&state, grant(&state, 1)) && is_refused(&state, grant(&state, 2)));
+}

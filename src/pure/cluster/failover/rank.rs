@@ -1,0 +1,141 @@
+//! The ranking of the members for the next lead: one verdict for each, in the order of Patroni's
+//! candidate rules.
+use std::cmp::Reverse;
+
+use super::eligibility::{Candidate, Election, Ineligible, eligible};
+use crate::cluster::facts::Facts;
+use crate::cluster::state::{ClusterState, Verdict};
+use crate::postgres::wal::lsn::Lsn;
+
+/// The winner's id, and a verdict for each member.
+pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
+    let judged: Vec<(&Candidate, Result<Score, Ineligible>)> =
+        candidates.iter().map(|c| (c, judge(election, candidates, c))).collect();
+    let best = judged
+        .iter()
+        .filter_map(|(c, j)| j.as_ref().ok().map(|score| (score, *c)))
+        .max_by(|(a, x), (b, y)| a.cmp(b).then_with(|| y.member.name.cmp(&x.member.name)));
+    let mut may_lead = judged.iter().filter_map(|(_, j)| j.as_ref().ok());
+    let is_passed = best.is_some_and(|(winner, _)| may_lead.any(|it| it.place() > winner.place()));
+    let (cluster, best_of) = (election.cluster, (best, is_passed));
+    let verdicts = judged.iter().map(|(c, j)| verdict(cluster, c, j, best_of)).collect();
+    (best.map(|(_, c)| c.id), verdicts)
+}
+
+/// The name of the one that is preferred `among` these; `all` are the members, the last leader
+/// included.
+pub fn furthest<'a>(
+    election: &Election,
+    all: &[Candidate],
+    among: impl Iterator<Item = &'a Candidate<'a>>,
+) -> Option<&'a str> {
+    let scored = among.filter_map(|c| Some((judge(election, all, c).ok()?, &c.member.name)));
+    let best = scored.max_by(|(a, x), (b, y)| a.cmp(b).then_with(|| y.cmp(x)));
+    best.map(|(_, name)| name.as_str())
+}
+
+/// Ordered as candidates are preferred: the wanted one, then one whose last promotion did not fail, timeline, position,
+/// logical slots that would go on, priority.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    wanted: bool,
+    failed: Reverse<u32>,
+    timeline: u32,
+    position: Lsn,
+    slots: usize,
+    priority: i64,
+}
+
+impl Score {
+    fn place(&self) -> (u32, Lsn) {
+        (self.timeline, self.position)
+    }
+}
+
+fn judge(
+    election: &Election,
+    candidates: &[Candidate],
+    candidate: &Candidate,
+) -> Result<Score, Ineligible> {
+    let (timeline, position) = eligible(election, candidates, candidate)?;
+    let priority = candidate.fresh.map_or(0, Facts::failover_priority);
+    let slots = candidate.fresh.map_or(0, |facts| facts.logical_slots_ready);
+    let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
+    let failed = Reverse(failed.map_or(0, failed_promotion));
+    let wanted = election.wants(candidate.member);
+    Ok(Score { wanted, failed, timeline, position, slots, priority })
+}
+
+/// The timeline that this member was to begin in vain; 0: a leader has begun one since, or it did not fail. Chosen once
+/// more it would most likely fail again, and the furthest would be chosen for ever. Of several that failed the one goes
+/// first that failed first.
+fn failed_promotion(facts: &Facts) -> u32 {
+    let is_last = facts.sql.as_ref().is_some_and(|sql| sql.timeline < facts.failed_timeline);
+    if is_last { facts.failed_timeline } else { 0 }
+}
+
+/// `is_passed`: of those that may lead another one is further than the `best`.
+fn verdict(
+    cluster: &ClusterState,
+    candidate: &Candidate,
+    judged: &Result<Score, Ineligible>,
+    (best, is_passed): (Option<(&Score, &Candidate)>, bool),
+) -> Verdict {
+    let (outcome, rule, inputs) = match judged {
+        Err(why) => ("refused", why.to_string(), why.inputs()),
+        Ok(score) => {
+            let inputs = format!(
+                "timeline={} position={} slots={} priority={}",
+                score.timeline, score.position, score.slots, score.priority
+            );
+            match best.filter(|(_, winner)| winner.id != candidate.id) {
+                Some((ahead, winner)) => {
+                    ("eligible", why_not(score, ahead, &winner.member.name), inputs)
+                }
+                None if score.wanted => ("chosen", "was named by the operator".to_owned(), inputs),
+                None if is_passed => {
+                    let rule = "another is further ahead, and its last promotion failed";
+                    ("chosen", rule.to_owned(), inputs)
+                }
+                None => ("chosen", "is furthest ahead".to_owned(), inputs),
+            }
+        }
+    };
+    let idle = cluster.idle_order_to(&candidate.member.name);
+    let order = idle.map(|why| format!(" order=\"{why}\"")).unwrap_or_default();
+    Verdict {
+        member: candidate.member.name.clone(),
+        outcome: outcome.into(),
+        rule,
+        inputs: inputs + &order,
+    }
+}
+
+/// The reason why another is preferred, in Patroni's words where it has some.
+fn why_not(own: &Score, winner: &Score, name: &str) -> String {
+    if winner.wanted {
+        return format!("may lead, but {name} was named by the operator");
+    }
+    if winner.failed != own.failed {
+        return format!("may lead after {name}, as the last promotion here failed");
+    }
+    if winner.place() != own.place() {
+        return format!("Wal position of {name} is ahead of my wal position");
+    }
+    if winner.slots != own.slots {
+        return format!(
+            "{name} has equally tolerable WAL position and {} logical slots ready, while this node has {}",
+            winner.slots, own.slots
+        );
+    }
+    if winner.priority == own.priority {
+        return format!("may lead as well as {name}, whose name comes first");
+    }
+    format!(
+        "{name} has equally tolerable WAL position and priority {}, while this node has priority {}",
+        winner.priority, own.priority
+    )
+}
+
+#[cfg(test)]
+mod tests;

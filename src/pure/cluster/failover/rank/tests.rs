@@ -1,0 +1,268 @@
+use super::*;
+use crate::cluster::facts::Phase;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::state::{FailoverRequest, Member, Sync};
+use crate::config::{Dynamic, SynchronousMode};
+use crate::postgres::state::PgState;
+use crate::postgres::wal::timeline_history::Switch;
+
+fn election<'a>(cluster: &'a ClusterState, dynamic: &'a Dynamic) -> Election<'a> {
+    let timelines = &cluster.timelines;
+    Election {
+        cluster,
+        dynamic,
+        timelines,
+        optime: Lsn(2_000_000),
+        timeline: 3,
+        led_on: None,
+        wanted: None,
+        forced: false,
+        leader_runs: false,
+    }
+}
+
+fn facts(timeline: u32, position: u64) -> Facts {
+    let receive_lsn = Lsn(position);
+    let sql = SqlFacts { in_recovery: true, timeline, receive_lsn, ..SqlFacts::default() };
+    Facts { has_postgres: true, state: PgState::Running, sql: Some(sql), ..Facts::default() }
+}
+
+#[test]
+fn whoever_is_about_to_lose_its_data_may_not_lead() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    for (phase, leads) in [(Phase::Following, true), (Phase::Rebuilding, false)] {
+        let known = Facts { phase, ..facts(3, 2_000_000) };
+        let candidate = Candidate { id: 1, member: &Member::default(), fresh: Some(&known) };
+        assert_eq!(rank(&election(&cluster, &dynamic), &[candidate]).0.is_some(), leads);
+    }
+}
+
+/// Spec: TG-5.
+#[test]
+fn who_is_not_chosen_is_told_why_in_patronis_words() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let rule = |at: u64, priority: i64| {
+        let tagged = |position, priority: i64| Facts {
+            tags: (&serde_json::json!({ "failover_priority": priority })).into(),
+            ..facts(3, position)
+        };
+        let (a, b) = (tagged(at, priority), tagged(2_000_000, 2));
+        let member = |name: &str| Member { name: name.to_owned(), ..Member::default() };
+        let (first, second) = (member("a"), member("b"));
+        let candidates = [
+            Candidate { id: 1, member: &first, fresh: Some(&a) },
+            Candidate { id: 2, member: &second, fresh: Some(&b) },
+        ];
+        let (winner, verdicts) = rank(&election(&cluster, &dynamic), &candidates);
+        let loser = if winner == Some(1) { 1 } else { 0 };
+        verdicts[loser].rule.clone()
+    };
+    assert_eq!(rule(1_999_000, 5), "Wal position of b is ahead of my wal position");
+    assert_eq!(
+        rule(2_000_000, 1),
+        "b has equally tolerable WAL position and priority 2, while this node has priority 1"
+    );
+    assert_eq!(rule(2_000_000, 2), "may lead as well as a, whose name comes first");
+}
+
+/// Between equals their consumers decide, before the operator's priorities.
+/// Spec: SL-47.
+#[test]
+fn who_can_serve_more_logical_consumers_leads() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let winner = |position: u64, slots: usize| {
+        let tags = (&serde_json::json!({"failover_priority": 9})).into();
+        let a = Facts { tags, ..facts(3, 2_000_000) };
+        let b = Facts { logical_slots_ready: slots, ..facts(3, position) };
+        let member = Member::default();
+        let one = |id, fresh| Candidate { id, member: &member, fresh: Some(fresh) };
+        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0
+    };
+    assert_eq!(winner(2_000_000, 1), Some(2));
+    assert_eq!(winner(2_000_000, 0), Some(1), "by priority");
+    assert_eq!(winner(1_999_999, 1), Some(1), "never at the price of a commit");
+}
+
+/// After a planned switchover the old leader and its successor hold the same. The successor could not be promoted, and
+/// was chosen again and again by its name. Promise P7.
+#[test]
+fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let winner = |failed: [u32; 2], wanted: Option<&str>| {
+        let known = failed.map(|failed_timeline| Facts { failed_timeline, ..facts(3, 2_000_000) });
+        let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        let election = Election { wanted, ..election(&cluster, &dynamic) };
+        rank(&election, &[one(0), one(1)]).0
+    };
+    assert_eq!(winner([0, 0], None), Some(0), "by name");
+    assert_eq!(winner([4, 0], None), Some(1));
+    assert_eq!(winner([4, 5], None), Some(0), "the other one failed after it");
+    assert_eq!(winner([3, 0], None), Some(0), "a leader has begun that timeline since");
+    assert_eq!(winner([4, 0], Some("a")), Some(0), "the operator named it");
+}
+
+/// The operator reads there why commits were lost.
+#[test]
+fn a_verdict_tells_of_a_failed_promotion() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+    let rules = |failed_timeline| {
+        let known = [Facts { failed_timeline, ..facts(3, 2_000_000) }, facts(3, 1_999_999)];
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        let (_, verdicts) = rank(&election(&cluster, &dynamic), &[one(0), one(1)]);
+        verdicts.into_iter().map(|verdict| verdict.rule).collect::<Vec<_>>()
+    };
+    let behind = "Wal position of a is ahead of my wal position";
+    assert_eq!(rules(0), ["is furthest ahead", behind]);
+    let failed = "may lead after b, as the last promotion here failed";
+    assert_eq!(rules(4), [failed, "another is further ahead, and its last promotion failed"]);
+}
+
+/// One has received all and replays late, the other has all out of an archive. A byte decides, and
+/// where none does the first name, for the leader that hands over as for the arbiter.
+#[test]
+fn of_equal_positions_all_choose_the_first_name() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let standby = |received, replayed| {
+        let mut facts = facts(3, received);
+        facts.sql.iter_mut().for_each(|sql| sql.replay_lsn = Lsn(replayed));
+        facts
+    };
+    let chosen = |late: (&str, u64), restored: (&str, u64)| {
+        let member = |name: &str| Member { name: name.to_owned(), ..Member::default() };
+        let members = [member(late.0), member(restored.0)];
+        let known = [standby(late.1, 9), standby(9, restored.1)];
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        let (all, election) = ([one(0), one(1)], election(&cluster, &dynamic));
+        let by_leader = furthest(&election, &all, all.iter()).map(str::to_owned);
+        let (by_arbiter, _) = rank(&election, &all);
+        let by_arbiter = by_arbiter.map(|id| members[id as usize].name.clone());
+        assert_eq!(by_leader, by_arbiter);
+        by_leader.expect("both may lead")
+    };
+    assert_eq!(chosen(("a", 2_000_000), ("b", 2_000_000)), "a");
+    assert_eq!(chosen(("b", 2_000_000), ("a", 2_000_000)), "a");
+    assert_eq!(chosen(("a", 1_999_999), ("b", 2_000_000)), "b");
+    assert_eq!(chosen(("b", 2_000_000), ("a", 1_999_999)), "b");
+}
+
+/// The name stays; what lies under it today never confirmed anything.
+#[test]
+fn another_copy_under_a_synchronous_name_may_not_lead() {
+    let sync = Sync {
+        leader: String::from("a"),
+        sync_standby: vec![String::from("b")],
+        copies: [(String::from("a"), 3), (String::from("b"), 7)].into(),
+        ..Sync::default()
+    };
+    let cluster = ClusterState { sync: Some(sync), ..ClusterState::default() };
+    let mode = SynchronousMode::On;
+    let dynamic = Dynamic { synchronous_mode: mode, ..Dynamic::from_value(None) };
+    let leads = |name: &str, copy| {
+        let known = Facts { copy, ..facts(3, 2_000_000) };
+        let member = Member { name: name.to_owned(), ..Member::default() };
+        let candidate = Candidate { id: 1, member: &member, fresh: Some(&known) };
+        rank(&election(&cluster, &dynamic), &[candidate]).0.is_some()
+    };
+    assert!(leads("a", 3) && leads("b", 7));
+    assert!(!leads("a", 4) && !leads("b", 3) && !leads("b", 0) && !leads("c", 7));
+}
+
+/// An operator named b, which lags; it got the lease and never promoted. Whatever b could have
+/// acknowledged counts as soon as it may have.
+/// Spec: QC-14, QC-54, QC-37.
+#[test]
+fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
+    let mode = SynchronousMode::On;
+    let dynamic = Dynamic { synchronous_mode: mode, ..Dynamic::from_value(None) };
+    let old = Sync { leader: String::from("a"), sync_standby: vec![], ..Sync::default() };
+    let sync = old.granted(String::from("b"), Some(7), 4);
+    let cluster = ClusterState { sync: Some(sync), ..ClusterState::default() };
+    let member = |name: &str| Member { name: name.to_owned(), ..Member::default() };
+    let (a, b) = (member("a"), member("b"));
+    let winner = |b_is: Option<Facts>| {
+        let a_is = facts(3, 2_000_000);
+        let candidates = [
+            Candidate { id: 1, member: &a, fresh: Some(&a_is) },
+            Candidate { id: 2, member: &b, fresh: b_is.as_ref() },
+        ];
+        rank(&election(&cluster, &dynamic), &candidates).0
+    };
+    let copy = |copy, timeline| Some(Facts { copy, ..facts(timeline, 500_000) });
+    assert_eq!(winner(copy(7, 3)), Some(1), "it says that it never led");
+    assert_eq!(winner(copy(7, 4)), Some(2), "it did, and has what it acknowledged");
+    assert_eq!((winner(copy(8, 3)), winner(None)), (None, None), "that is not known");
+}
+
+/// The last leader was known to write on 4, which no record has yet.
+#[test]
+fn where_the_last_leader_began_is_known_by_its_own_word() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let mut timelines = Timelines::default();
+    timelines.note(4, &[Switch { timeline: 3, at: Lsn(500_000) }]);
+    let (old, member) = (facts(3, 2_000_000), Member::default());
+    let candidate = || Candidate { id: 1, member: &member, fresh: Some(&old) };
+    let election = election(&cluster, &dynamic);
+    assert_eq!(rank(&election, &[candidate()]).0, Some(1));
+    let election = Election { timelines: &timelines, ..election };
+    assert_eq!(rank(&election, &[candidate()]).0, None, "its tail is no progress");
+}
+
+/// A switchover for 2030, and the leader dies today: its candidate may lag no more than any
+/// other. The verdict has the reason why the order did not count.
+/// Spec: SD-6, SW-5, HA-2.
+#[test]
+fn an_order_that_waits_waives_no_limit() {
+    let request = FailoverRequest {
+        leader: Some(String::from("a")),
+        candidate: Some(String::from("b")),
+        scheduled_at: Some(String::from("2030-01-01T00:00:00+00:00")),
+    };
+    let mut cluster = ClusterState { failover: Some(request), ..ClusterState::default() };
+    let dynamic = Dynamic::from_value(None);
+    let (near, far) = (facts(3, 1_999_000), facts(2, 500_000));
+    let member = |name: &str| Member { name: name.to_owned(), ..Member::default() };
+    let (b, c) = (member("b"), member("c"));
+    let decide = |cluster: &ClusterState| {
+        let wanted = cluster.order_in_force().and_then(|f| f.candidate.as_deref());
+        let election = Election { wanted, ..election(cluster, &dynamic) };
+        let far = Candidate { id: 1, member: &b, fresh: Some(&far) };
+        rank(&election, &[far, Candidate { id: 2, member: &c, fresh: Some(&near) }])
+    };
+    let (winner, verdicts) = decide(&cluster);
+    assert_eq!(winner, Some(2), "{verdicts:?}");
+    assert_eq!(verdicts[1].rule, "is furthest ahead");
+    assert!(verdicts[0].inputs.ends_with("order=\"it waits for 2030-01-01T00:00:00+00:00\""));
+    cluster.failover_in_force = true;
+    let (winner, verdicts) = decide(&cluster);
+    assert_eq!(winner, Some(1), "the leader handed over");
+    let rules = [&*verdicts[0].rule, &*verdicts[1].rule];
+    assert_eq!(rules, ["was named by the operator", "may lead, but b was named by the operator"]);
+}
+
+/// An old leader wrote on without contact to the others; the next one began timeline 3 before
+/// that, and is gone now.
+#[test]
+fn a_tail_that_was_left_behind_does_not_count() {
+    let mut cluster = ClusterState::default();
+    cluster.timelines.note(3, &[Switch { timeline: 2, at: Lsn(500_000) }]);
+    let dynamic = Dynamic::from_value(None);
+    let (old, member) = (facts(2, 1_900_000), Member::default());
+    let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
+    let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate]);
+    assert_eq!(winner, None, "{verdicts:?}");
+    assert!(verdicts[0].inputs.contains("lag_bytes=1500000"), "{verdicts:?}");
+    // A leader that failed had set 3 aside: 4 began on 2 all the same.
+    let mut skipped = ClusterState::default();
+    skipped.timelines.note(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
+    let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
+    assert_eq!(rank(&election(&skipped, &dynamic), &[candidate]).0, None);
+    let unknown = ClusterState::default();
+    let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
+    assert_eq!(rank(&election(&unknown, &dynamic), &[candidate]).0, Some(1));
+}

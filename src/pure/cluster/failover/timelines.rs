@@ -1,0 +1,135 @@
+//! The beginning of each timeline: its parent and the switch point, from its history file.
+//!
+//! Numbers of timelines are reserved and skipped, so nothing follows from a number. And a position
+//! means something only on the way that leads to it: WAL that a deposed leader wrote after the
+//! switch is no progress.
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
+
+/// Timelines that are remembered at most.
+const TIMELINES_MAX: usize = 10_000;
+
+/// For every timeline that a leader of this cluster began, or had as an ancestor: its parent, and
+/// the switch point.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Timelines(BTreeMap<u32, Switch>);
+
+impl Timelines {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The newest that is known to have begun; `None`: none is recorded.
+    pub fn newest(&self) -> Option<u32> {
+        self.0.last_key_value().map(|(timeline, _)| *timeline)
+    }
+
+    /// The parent of this timeline, and the switch point; `None`: no leader is known to have come this way.
+    pub fn began(&self, timeline: u32) -> Option<Switch> {
+        self.0.get(&timeline).copied()
+    }
+
+    /// Returns true if some recorded timeline began at this switch point.
+    pub(crate) fn contains(&self, switch: Switch) -> bool {
+        self.0.values().any(|known| *known == switch)
+    }
+
+    /// True where a leader is known to have begun a timeline between these two.
+    pub fn began_between(&self, older: u32, newer: u32) -> bool {
+        self.0.keys().any(|timeline| older < *timeline && *timeline < newer)
+    }
+
+    /// Takes over a timeline's history file: `way`, oldest first.
+    pub fn note(&mut self, timeline: u32, way: &[Switch]) {
+        let next = way.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
+        self.0.extend(next.zip(way.iter().copied()));
+        while self.0.len() > TIMELINES_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    /// The part of a server's WAL that lies on the way to the newest timeline: the timeline at
+    /// which the two ways part, and the position up to which it counts there. `None`: it is not
+    /// recorded where its timeline began.
+    pub fn kept(&self, timeline: u32, position: Lsn) -> Option<(u32, Lsn)> {
+        let Some(newest) = self.newest().filter(|newest| timeline < *newest) else {
+            return Some((timeline, position));
+        };
+        let way = self.way(newest);
+        let (mut on, mut end) = (timeline, position);
+        loop {
+            if let Some(left) = way.iter().find(|switch| switch.timeline == on) {
+                return Some((on, end.min(left.at)));
+            }
+            let Some(began) = self.0.get(&on).filter(|began| began.timeline < on) else { break };
+            (on, end) = (began.timeline, end.min(began.at));
+        }
+        // Older than all that is recorded: left before the first switch that is.
+        let first = way.last().filter(|first| on < first.timeline)?;
+        Some((on, end.min(first.at)))
+    }
+
+    /// The switches on the way to a timeline, newest first, as far as they are recorded.
+    fn way(&self, timeline: u32) -> Vec<Switch> {
+        let before = |switch: &Switch| {
+            self.0.get(&switch.timeline).copied().filter(|older| older.timeline < switch.timeline)
+        };
+        std::iter::successors(self.0.get(&timeline).copied(), before).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn way(switches: &[(u32, u64)]) -> Vec<Switch> {
+        switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
+    }
+
+    /// 3 and 4 were set aside for leaders that failed; 5 began on 2. Then 6 began on 2, too.
+    #[test]
+    fn a_position_counts_as_far_as_the_newest_way_took_it_over() {
+        let mut known = Timelines::default();
+        assert_eq!(known.kept(2, Lsn(900)), Some((2, Lsn(900))), "nothing is recorded");
+        known.note(5, &way(&[(1, 100), (2, 500)]));
+        let kept = |known: &Timelines, on, at| known.kept(on, Lsn(at)).map(|(on, at)| (on, at.0));
+        assert_eq!(kept(&known, 2, 900), Some((2, 500)), "a tail on the parent");
+        assert_eq!(kept(&known, 2, 400), Some((2, 400)));
+        assert_eq!(kept(&known, 1, 900), Some((1, 100)));
+        assert_eq!(kept(&known, 5, 900), Some((5, 900)));
+        assert_eq!(kept(&known, 4, 900), None, "nobody knows where it began");
+        known.note(6, &way(&[(1, 100), (2, 600)]));
+        assert_eq!(kept(&known, 5, 900), Some((2, 500)), "abandoned: it parted there");
+        assert_eq!(kept(&known, 5, 300), Some((2, 300)), "it had not got that far");
+        assert_eq!(kept(&known, 2, 900), Some((2, 600)));
+        assert!(known.began_between(2, 6) && known.began_between(4, 6));
+        assert!(!known.began_between(2, 5) && !known.began_between(5, 6));
+        assert_eq!((known.began(6), known.began(4)), (Some(way(&[(2, 600)])[0]), None));
+    }
+
+    #[test]
+    fn what_lies_before_the_first_record_was_left_before_it() {
+        let mut known = Timelines::default();
+        known.note(9, &way(&[(7, 300)]));
+        assert_eq!(known.kept(3, Lsn(900)), Some((3, Lsn(300))));
+        assert_eq!(known.kept(3, Lsn(200)), Some((3, Lsn(200))));
+        assert_eq!(known.kept(8, Lsn(900)), None);
+        known.note(5, &way(&[(5, 100)]));
+        assert_eq!(known.kept(5, Lsn(900)), Some((5, Lsn(300))), "a record that leads to itself");
+    }
+
+    #[test]
+    fn of_very_many_timelines_the_oldest_are_forgotten() {
+        let mut known = Timelines::default();
+        assert!(known.is_empty());
+        let switches: Vec<Switch> =
+            (1..=10_001).map(|timeline| Switch { timeline, at: Lsn(timeline.into()) }).collect();
+        known.note(10_002, &switches);
+        assert_eq!((known.0.len(), known.newest()), (TIMELINES_MAX, Some(10_002)));
+        assert!(!known.is_empty());
+    }
+}

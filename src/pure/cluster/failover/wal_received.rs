@@ -1,0 +1,79 @@
+//! A planned exchange is over for the leader that stopped once a member that may lead has received
+//! all of its WAL: what it acknowledged is not lost then.
+use super::eligibility::may_lead;
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::state::ClusterState;
+use crate::postgres::wal::lsn::Lsn;
+
+/// The members that are waited for: the named one, or all.
+pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
+    let is_awaited = |member: &str| name.is_none_or(|name| name == member);
+    let members = cluster.members.iter().filter(|(_, member)| is_awaited(&member.name));
+    members.map(|(id, _)| *id).collect()
+}
+
+/// The name of one that has said that it holds the WAL of this timeline up to `end` (exclusive).
+/// Who may not lead does not count, nor, where none is named, who is outside the synchronous set:
+/// the arbiter would choose another. `heard` gives a member's facts.
+pub fn receiver<'a>(
+    cluster: &'a ClusterState,
+    heard: impl Fn(&RaftId) -> Option<&'a Facts>,
+    name: Option<&str>,
+    (timeline, end): (u32, Lsn),
+) -> Option<&'a str> {
+    let bound = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
+    let is_bound = |member: &String| bound.is_none_or(|sync| sync.sync_standby.contains(member));
+    awaited(cluster, name).iter().find_map(|id| {
+        let member = &cluster.members[id];
+        let sql = may_lead(member, heard(id)).ok()?.sql.as_ref()?;
+        let counts = name.is_some() || is_bound(&member.name);
+        (counts && sql.has_received(timeline, end)).then_some(member.name.as_str())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::{Member, Sync};
+
+    fn member(name: &str, witness: bool) -> Member {
+        Member { name: name.into(), witness, ..Member::default() }
+    }
+
+    fn at(lsn: u64) -> Facts {
+        let sql = SqlFacts {
+            in_recovery: true,
+            timeline: 3,
+            receive_lsn: Lsn(lsn),
+            ..SqlFacts::default()
+        };
+        Facts { has_postgres: true, sql: Some(sql), ..Facts::default() }
+    }
+
+    /// Spec: SW-8.
+    #[test]
+    fn a_member_that_may_lead_and_has_everything_ends_the_wait() {
+        let members = [(1, member("a", false)), (2, member("b", false)), (3, member("c", true))];
+        let cluster = ClusterState { members: members.into(), ..ClusterState::default() };
+        let heard = BTreeMap::from([(1, at(9)), (2, at(10)), (3, at(10))]);
+        let heard = |id: &RaftId| heard.get(id);
+        let received = |name, end| receiver(&cluster, heard, name, (3, Lsn(end))).is_some();
+        assert!(received(Some("b"), 10) && received(None, 10) && received(Some("a"), 9));
+        assert!(!received(Some("a"), 10) && !received(None, 11) && !received(Some("x"), 1));
+        assert!(!received(Some("c"), 10), "a witness never leads");
+        assert!(receiver(&cluster, heard, None, (4, Lsn(1))).is_none(), "another timeline");
+        let sync_standby = vec![String::from("a")];
+        let sync = Some(Sync { sync_standby, ..Sync::default() });
+        let cluster = ClusterState { sync, ..cluster.clone() };
+        assert_eq!(receiver(&cluster, heard, None, (3, Lsn(9))), Some("a"));
+        assert_eq!(receiver(&cluster, heard, None, (3, Lsn(10))), None, "b is asynchronous");
+        assert_eq!(receiver(&cluster, heard, Some("b"), (3, Lsn(10))), Some("b"), "it was ordered");
+        let cluster = ClusterState { sync: Some(Sync::default()), ..cluster.clone() };
+        let found = receiver(&cluster, heard, None, (3, Lsn(10)));
+        assert_eq!(found, Some("b"), "commits wait for nobody");
+    }
+}

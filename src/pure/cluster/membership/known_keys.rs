@@ -1,0 +1,272 @@
+//! Whose key is whose, by the log: a connection stands while each end is known to the other by it.
+//!
+//! A member tells its key itself, on a connection that the password let in; from then on the place
+//! is that key's, whoever knows the password. A node that lost its state directory has lost its
+//! Raft id with its key: it is a new member, and nobody has to be told.
+use std::collections::BTreeMap;
+
+use super::node_key::NodeKey;
+use super::tokens::{self, IssuedToken};
+use crate::cluster::RaftId;
+use crate::cluster::state::{ClusterState, REMOVED_MAX};
+use crate::problem::{Problem, problem};
+
+/// The keys of the members and of those that were removed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct KnownKeys {
+    /// Names and keys of the members; `None`: the member has not told it yet.
+    members: BTreeMap<RaftId, (String, Option<NodeKey>)>,
+    /// Members that are known by another member's book alone, which has no names.
+    nameless: Vec<RaftId>,
+    removed: Vec<RaftId>,
+    revoked: Vec<NodeKey>,
+    tokens: Vec<IssuedToken>,
+}
+
+impl KnownKeys {
+    /// A member that others name and our log does not yet; what the log says counts more.
+    pub fn add_named(&mut self, id: RaftId, addr: &str, key: NodeKey) {
+        if !self.removed.contains(&id) && !self.is_member(id) {
+            self.members.insert(id, (addr.to_owned(), Some(key)));
+            self.nameless.push(id);
+        }
+    }
+
+    /// The name that the log has for this member; `None`: it has none.
+    pub fn name(&self, id: RaftId) -> Option<&str> {
+        let named = self.members.get(&id).filter(|_| !self.nameless.contains(&id));
+        named.map(|(name, _)| name.as_str())
+    }
+
+    pub fn is_member(&self, id: RaftId) -> bool {
+        self.members.contains_key(&id)
+    }
+
+    /// True when one of these keys, which were proved, is the one that this member is known by.
+    pub fn is_proved(&self, id: RaftId, proved: &[NodeKey]) -> bool {
+        let known = self.members.get(&id).and_then(|(_, key)| *key);
+        known.is_some_and(|known| proved.contains(&known))
+    }
+
+    /// True for the key of any member.
+    pub fn is_of_member(&self, key: NodeKey) -> bool {
+        self.members.values().any(|(_, known)| *known == Some(key))
+    }
+
+    /// The member of whose key this is true; `None`: of none.
+    pub fn member_whose_key(&self, is_it: impl Fn(NodeKey) -> bool) -> Option<RaftId> {
+        let mut members = self.members.iter();
+        members.find(|(_, (_, key))| key.is_some_and(&is_it)).map(|(id, _)| *id)
+    }
+
+    /// True when a node may be let in by its key alone: there are other members, or tokens.
+    pub fn may_admit(&self) -> bool {
+        let keys = self.members.values().filter(|(_, key)| key.is_some());
+        !self.tokens.is_empty() || keys.count() > 1
+    }
+
+    /// Judges a node that no password lets in: a member by its key, any other by a token that it has proved.
+    ///
+    /// # Errors
+    /// It is no member, and has no token that counts. The sentence is for both logs.
+    pub fn admit(
+        &self,
+        id: RaftId,
+        proved: &[NodeKey],
+        token: Option<NodeKey>,
+        now_s: u64,
+    ) -> Result<(), Problem> {
+        match token {
+            _ if self.is_proved(id, proved) => Ok(()),
+            Some(token) => tokens::usable(&self.tokens, token, now_s).map(drop),
+            None => Err("the two nodes have no raft.password in common, and the log names no member with \
+                         this key: give it the password of the others, or a token (`surus ctl token new`)"
+                .into()),
+        }
+    }
+
+    /// Judges a node that greets under this id and name, and has proved these keys: its present
+    /// one, and those that it had before.
+    ///
+    /// # Errors
+    /// It is not that member, or was removed. The sentence is for both logs.
+    pub fn check(&self, id: RaftId, name: &str, proved: &[NodeKey]) -> Result<(), Problem> {
+        if self.removed.contains(&id) || proved.iter().any(|key| self.revoked.contains(key)) {
+            return Err(removed(id, name));
+        }
+        let Some(shown) = proved.first() else { return self.check_without_key(name) };
+        match self.members.get(&id) {
+            Some((name, Some(known))) if !proved.contains(known) => Err(problem!(
+                "{name} ({id:016x}) has the key {known}, not {shown}: if its raft.data_dir was restored or \
+                 copied, move that aside and start it again, then it joins as a new member; if not, \
+                 somebody who knows raft.password greets in its name"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Keys are told only once every member has a version that shows its own.
+    fn check_without_key(&self, name: &str) -> Result<(), Problem> {
+        let in_use = self.members.values().any(|(_, key)| key.is_some());
+        let told =
+            "shows no key, as versions before 0.2.0 do: install the version that the others run";
+        if in_use { Err(problem!("{name} {told}")) } else { Ok(()) }
+    }
+}
+
+/// The sentence for a member that was removed and is back with its old state.
+pub fn removed(id: RaftId, name: &str) -> Problem {
+    problem!(
+        "{name} ({id:016x}) was removed from the cluster: move its raft.data_dir aside and start it \
+         again, then it joins as a new member"
+    )
+}
+
+impl ClusterState {
+    pub fn known_keys(&self) -> KnownKeys {
+        let named = |(id, member): (&RaftId, &crate::cluster::state::Member)| {
+            (*id, (member.name.clone(), member.key))
+        };
+        KnownKeys {
+            members: self.members.iter().map(named).collect(),
+            nameless: Vec::new(),
+            removed: self.removed.clone(),
+            revoked: self.revoked.clone(),
+            tokens: self.tokens.clone(),
+        }
+    }
+
+    /// The key of a member that is no more is refused, unless another has it too: else a member
+    /// could take the key of that one down with it.
+    pub(crate) fn revoke(&mut self, key: NodeKey) {
+        if self.members.values().all(|member| member.key != Some(key)) {
+            self.revoked.push(key);
+        }
+        let excess = self.revoked.len().saturating_sub(REMOVED_MAX);
+        self.revoked.drain(..excess);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::Member;
+
+    fn key(number: u8) -> NodeKey {
+        NodeKey([number; 32])
+    }
+
+    fn cluster(keys: [Option<NodeKey>; 3]) -> ClusterState {
+        let member = |id: u64| Member {
+            name: format!("n{id}"),
+            key: keys[id as usize - 1],
+            ..Member::default()
+        };
+        ClusterState {
+            members: (1..4).map(|id| (id, member(id))).collect(),
+            ..ClusterState::default()
+        }
+    }
+
+    /// Spec: SEC-11.
+    #[test]
+    fn a_member_is_known_by_its_key_once_it_has_told_it() {
+        let known = cluster([Some(key(1)), None, None]).known_keys();
+        assert_eq!(known.check(1, "n1", &[key(1)]), Ok(()));
+        assert_eq!(known.check(1, "n1", &[key(9), key(1)]), Ok(()), "it had that one before");
+        let told = known.check(1, "x", &[key(9)]).expect_err("another").to_string();
+        let both = format!("n1 (0000000000000001) has the key {}, not {}", key(1), key(9));
+        assert!(told.starts_with(&both) && told.contains("move that aside"), "{told}");
+        assert_eq!(known.check(2, "n2", &[key(9)]), Ok(()), "the first that it shows");
+        assert!(known.is_proved(1, &[key(9), key(1)]) && !known.is_proved(1, &[key(9)]));
+        assert!(!known.is_proved(2, &[key(9)]), "it may be anybody's");
+        assert_eq!(known.check(7, "n7", &[key(9)]), Ok(()), "a stranger may ask to join");
+    }
+
+    /// Until every member shows a key, those that cannot are let in; afterwards nobody without one.
+    /// Spec: SEC-17.
+    #[test]
+    fn a_node_without_a_key_is_let_in_while_no_key_is_known() {
+        assert_eq!(cluster([None; 3]).known_keys().check(2, "n2", &[]), Ok(()));
+        let known = cluster([Some(key(1)), None, None]).known_keys();
+        for id in [1, 2, 7] {
+            assert!(known.check(id, "n", &[]).is_err_and(|told| told.says("shows no key")), "{id}");
+        }
+    }
+
+    /// Spec: SEC-16.
+    #[test]
+    fn the_key_of_a_removed_member_is_refused_under_every_id() {
+        let mut state = cluster([Some(key(1)), Some(key(2)), Some(key(3))]);
+        state.forget_member(3);
+        let known = state.known_keys();
+        for (id, shown) in [(3, key(3)), (3, key(9)), (7, key(3))] {
+            let told = known.check(id, "n3", &[shown]).expect_err("it was removed");
+            assert!(
+                told.says("was removed from the cluster: move its raft.data_dir aside"),
+                "{told}"
+            );
+        }
+        assert!(known.check(7, "n3", &[key(9), key(3)]).is_err(), "it had that one before");
+    }
+
+    /// Spec: SEC-11, SEC-12.
+    #[test]
+    fn without_the_password_a_member_or_a_good_token_is_let_in() {
+        let mut state = cluster([Some(key(1)), Some(key(2)), None]);
+        assert!(state.known_keys().may_admit());
+        let uses = [(5, 1), (6, 0)];
+        state.tokens = uses
+            .map(|(number, uses)| IssuedToken {
+                key: key(number),
+                role: tokens::TokenRole::Any,
+                until_s: 10,
+                uses,
+                revoked: false,
+            })
+            .to_vec();
+        let known = state.known_keys();
+        let admits = |id, shown: u8, token: Option<u8>, now_s| {
+            known.admit(id, &[key(shown)], token.map(key), now_s)
+        };
+        assert_eq!(admits(2, 2, None, 0), Ok(()));
+        assert_eq!(admits(2, 2, Some(6), 99), Ok(()), "the one by which it joined");
+        assert!(admits(2, 9, None, 0).is_err() && admits(3, 3, None, 0).is_err());
+        assert_eq!(admits(9, 9, Some(5), 9), Ok(()));
+        assert!(admits(9, 9, Some(5), 10).is_err_and(|told| told.says("expired")));
+        assert!(admits(9, 9, Some(6), 0).is_err_and(|told| told.says("was used already")));
+        assert!(admits(9, 9, Some(7), 0).is_err_and(|told| told.says("does not know the token")));
+    }
+
+    #[test]
+    fn others_name_members_that_the_log_does_not_name_yet() {
+        let mut known = cluster([Some(key(1)), None, None]).known_keys();
+        known.add_named(1, "h:1", key(8));
+        known.add_named(9, "h:9", key(9));
+        assert!(known.is_of_member(key(1)) && !known.is_of_member(key(8)));
+        assert_eq!(known.admit(9, &[key(9)], None, 0), Ok(()));
+        assert_eq!((known.name(1), known.name(9)), (Some("n1"), None), "that is its address");
+    }
+
+    /// A member that gives another's key for its own, and is removed, does not take that one down.
+    #[test]
+    fn nobody_gets_the_key_of_another_revoked() {
+        let mut state = cluster([Some(key(1)), Some(key(1)), None]);
+        state.forget_member(2);
+        assert_eq!(state.known_keys().check(1, "n1", &[key(1)]), Ok(()));
+    }
+
+    #[test]
+    fn a_key_lets_in_only_where_there_are_others_or_tokens() {
+        let mut state = cluster([Some(key(1)), None, None]);
+        assert!(!state.known_keys().may_admit(), "that is its own");
+        let role = tokens::TokenRole::Any;
+        let token = IssuedToken { key: key(5), role, until_s: 10, uses: 1, revoked: false };
+        state.tokens.push(token);
+        assert!(state.known_keys().may_admit());
+        state.forget_member(3);
+        let mut known = state.known_keys();
+        known.add_named(3, "h:3", key(3));
+        assert!(known.is_member(2) && !known.is_member(3), "it was removed");
+    }
+}

@@ -1,0 +1,221 @@
+//! The removal of a member from the replicated state for good: ordered by the operator, carried out
+//! by the arbiter.
+use crate::cluster::RaftId;
+use crate::cluster::state::command::Outcome;
+use crate::cluster::state::{ClusterState, Kept, Member, REMOVED_MAX};
+
+impl ClusterState {
+    /// The reason why this member must stay, by the replicated state alone; `None` when it may go.
+    pub fn objection_to_removal(&self, id: RaftId) -> Option<String> {
+        let Some(member) = self.members.get(&id) else {
+            return Some(format!("{id:016x} is no member of the cluster"));
+        };
+        let name = &member.name;
+        if self.lease.as_ref().is_some_and(|lease| lease.holder == id) {
+            return Some(format!(
+                "{name} holds the leader lease: hand it over first (`surus ctl switchover`), or wait \
+                 until another node leads"
+            ));
+        }
+        let sync = self.sync.as_ref()?;
+        let named = sync.leader == *name || sync.sync_standby.contains(name);
+        let other = self.members.iter().any(|(other, m)| *other != id && m.name == *name);
+        (named && !other).then(|| {
+            format!(
+                "{name} is in the synchronous set and may be the only one that holds all that was \
+                 acknowledged: wait until a leader has taken it out of the set"
+            )
+        })
+    }
+
+    /// The reason why an order to remove this member is refused. With `even_if_alive` its leader stops counting on
+    /// it first: one that goes on streaming would stay in the synchronous set for ever.
+    pub fn objection_to_order(&self, id: RaftId, even_if_alive: bool) -> Option<String> {
+        let may_wait = even_if_alive && self.leader_counts_on(id);
+        self.objection_to_removal(id).filter(|_| !may_wait)
+    }
+
+    /// True while there is a leader that has this member as a synchronous standby.
+    pub fn leader_counts_on(&self, id: RaftId) -> bool {
+        let (leader, name) = (self.leader(), self.name_of(id));
+        let Some(sync) = self.sync.as_ref().filter(|it| leader == Some(&*it.leader)) else {
+            return false;
+        };
+        name != leader && sync.sync_standby.iter().any(|standby| name == Some(&**standby))
+    }
+
+    /// Notes the operator's request; repeating it does no harm.
+    pub(crate) fn remove_member(&mut self, id: RaftId, even_if_alive: bool) -> Outcome {
+        if let Some(rejection) = self.objection_to_order(id, even_if_alive) {
+            return Outcome::refused(rejection);
+        }
+        let name = self.name_of(id).unwrap_or_default().to_owned();
+        self.removing.insert(id, name);
+        self.removing_alive.extend(even_if_alive.then_some(id));
+        self.kept = None;
+        Outcome::Done
+    }
+
+    pub(crate) fn keep_member(&mut self, id: RaftId, reason: String) -> Outcome {
+        if self.removing.remove(&id).is_none() {
+            return Outcome::refused(format!("nobody wants {id:016x} removed"));
+        }
+        self.removing_alive.remove(&id);
+        self.kept = Some(Kept { id, index: self.applied, reason });
+        Outcome::Done
+    }
+
+    /// The membership change is applied: this node is a member, by this description.
+    pub fn admit_member(&mut self, id: RaftId, member: Member) {
+        let name = member.name.clone();
+        if self.members.insert(id, member).is_none() {
+            self.note_member(format!("{name} is a member"));
+            self.note_since(id);
+        }
+    }
+
+    /// The membership change is applied: this id is never a member again.
+    pub fn forget_member(&mut self, id: RaftId) {
+        if let Some(member) = self.members.remove(&id) {
+            member.key.into_iter().for_each(|key| self.revoke(key));
+            self.note_member(format!("{} is no longer a member", member.name));
+        }
+        self.removing_alive.remove(&id);
+        self.removing.remove(&id);
+        self.without_vote.remove(&id);
+        self.member_since.remove(&id);
+        self.removed.retain(|old| *old != id);
+        self.removed.push(id);
+        let excess = self.removed.len().saturating_sub(REMOVED_MAX);
+        self.removed.drain(..excess);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::command::Command;
+    use crate::cluster::state::{Decision, Lease, Purpose, Sync};
+
+    fn cluster() -> ClusterState {
+        let member = |name: &str| Member { name: name.into(), ..Member::default() };
+        let members = (1..=3).map(|id| (id, member(&format!("n{id}")))).collect();
+        let lease = Lease::new(1, 1, 2000, Purpose::Lead);
+        ClusterState { members, epoch: 1, lease: Some(lease), ..ClusterState::default() }
+    }
+
+    fn remove(id: RaftId) -> Command {
+        Command::RemoveMember { id, even_if_alive: false }
+    }
+
+    fn refused(state: &mut ClusterState, command: Command) -> String {
+        match state.apply(9, command) {
+            Outcome::Refused(why) => why.to_string(),
+            Outcome::Done => panic!("it was done"),
+        }
+    }
+
+    /// Spec: CON-6, QC-56.
+    #[test]
+    fn the_holder_the_synchronous_and_strangers_are_not_removed() {
+        let mut state = cluster();
+        let said = refused(&mut state, remove(1));
+        assert!(said.starts_with("n1 holds the leader lease"), "{said}");
+        let said = refused(&mut state, remove(9));
+        assert!(said.ends_with("is no member of the cluster"), "{said}");
+        let sync_standby = vec![String::from("n2")];
+        state.sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
+        let said = refused(&mut state, remove(2));
+        assert!(said.starts_with("n2 is in the synchronous set"), "{said}");
+        assert_eq!(state.apply(9, remove(3)), Outcome::Done);
+    }
+
+    /// From the order on the member is neither granted the lease nor counted on.
+    #[test]
+    fn whoever_is_being_removed_gets_nothing_any_more() {
+        let mut state = cluster();
+        assert_eq!(state.apply(5, remove(3)), Outcome::Done);
+        let sync =
+            Some(Sync { leader: "n1".into(), sync_standby: vec!["n3".into()], ..Sync::default() });
+        let set = Command::SetSync { epoch: 1, sync, expected: None };
+        assert_eq!(refused(&mut state, set), "n3 is being removed");
+        state.lease = None;
+        state.initialize =
+            crate::cluster::state::Initialize::Done { system_identifier: "7".into() };
+        let decision = Decision {
+            epoch: 2,
+            winner: None,
+            reason: String::new(),
+            verdicts: vec![],
+            at: String::new(),
+        };
+        let grant = Command::Grant {
+            epoch: 2,
+            holder: 3,
+            ttl_ms: 2000,
+            purpose: Purpose::Lead,
+            decision,
+            timeline: 0,
+            copy: None,
+            config_version: None,
+        };
+        assert_eq!(refused(&mut state, grant), "3 is being removed");
+        let keep = Command::KeepMember { id: 3, reason: "it answers".into() };
+        assert_eq!(state.apply(6, keep.clone()), Outcome::Done);
+        assert!(state.removing.is_empty() && state.members.contains_key(&3));
+        assert!(refused(&mut state, keep).starts_with("nobody wants"));
+        state.forget_member(3);
+        assert_eq!((state.members.len(), state.removed.clone()), (2, vec![3]));
+    }
+
+    /// The next order about this member is a new one.
+    #[test]
+    fn an_order_that_insists_ends_with_its_outcome() {
+        let mut state = cluster();
+        let insists = Command::RemoveMember { id: 3, even_if_alive: true };
+        let keeps = Command::KeepMember { id: 3, reason: String::new() };
+        for command in [insists.clone(), keeps, insists] {
+            assert_eq!(state.apply(9, command), Outcome::Done);
+            assert_eq!(state.removing_alive.len(), state.removing.len());
+        }
+        assert!(state.is_without_vote(3), "it may be the arbiter");
+        state.forget_member(3);
+        assert!(state.removing_alive.is_empty());
+    }
+
+    /// Nothing else ends that: it streams, and is synchronous. Without a leader it may be the only one that holds all.
+    /// Spec: CON-6, SEC-16.
+    #[test]
+    fn a_synchronous_standby_is_removed_only_with_a_leader() {
+        let insists = Command::RemoveMember { id: 2, even_if_alive: true };
+        let sync_standby = vec![String::from("n2")];
+        let sync = Some(Sync { leader: "n1".into(), sync_standby, ..Sync::default() });
+        let mut state = ClusterState { sync, ..cluster() };
+        assert_eq!(state.clone().apply(9, insists.clone()), Outcome::Done);
+        assert!(refused(&mut state, remove(2)).contains("synchronous set"), "it may come back");
+        state.lease = None;
+        assert!(refused(&mut state, insists).contains("synchronous set"));
+    }
+
+    /// A member that lost its state directory is back under the name of its former self.
+    #[test]
+    fn a_synchronous_name_binds_only_the_last_that_has_it() {
+        let sync = Some(Sync { leader: "n2".into(), ..Sync::default() });
+        let mut state = ClusterState { sync, ..cluster() };
+        assert!(refused(&mut state, remove(2)).contains("synchronous set"));
+        let back = state.members[&2].clone();
+        state.members.insert(5, back);
+        assert_eq!(state.objection_to_removal(2), None);
+    }
+
+    #[test]
+    fn removed_ids_are_remembered_once_each() {
+        let mut state = cluster();
+        for command in [Command::SetVote { id: 3, vote: false }, remove(3)] {
+            assert_eq!(state.apply(9, command), Outcome::Done);
+        }
+        [3, 2, 3].into_iter().for_each(|id| state.forget_member(id));
+        assert_eq!((state.removed.as_slice(), state.members.len()), (&[2, 3][..], 1));
+        assert!(state.removing.is_empty() && state.without_vote.is_empty(), "it is carried out");
+    }
+}

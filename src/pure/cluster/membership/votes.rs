@@ -1,0 +1,54 @@
+//! Members that get no vote: by the operator's order, or by a tag in their own file (CON-11).
+use crate::cluster::RaftId;
+use crate::cluster::state::ClusterState;
+use crate::cluster::state::command::Outcome;
+
+impl ClusterState {
+    /// True for a member that stays a learner, and becomes one if it votes. A member that is removed while it answers may
+    /// be the arbiter, which hands over before it loses its vote.
+    pub fn is_without_vote(&self, id: RaftId) -> bool {
+        let tagged = self.members.get(&id).is_some_and(|member| member.tags.novote());
+        tagged || self.without_vote.contains(&id) || self.removing_alive.contains(&id)
+    }
+
+    /// Repeating it does no harm.
+    pub(crate) fn set_vote(&mut self, id: RaftId, vote: bool) -> Outcome {
+        let Some(member) = self.members.get(&id) else {
+            return Outcome::refused(format!("{id:016x} is no member of the cluster"));
+        };
+        if vote && member.tags.novote() {
+            let name = &member.name;
+            return Outcome::refused(format!(
+                "{name} has the tag novote in its file: take that out"
+            ));
+        }
+        match vote {
+            true => self.without_vote.remove(&id),
+            false => self.without_vote.insert(id),
+        };
+        Outcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::Member;
+    use crate::config::Tags;
+
+    /// Spec: CON-11.
+    #[test]
+    fn a_vote_is_taken_and_given_and_a_tag_outlasts_the_order() {
+        let tags = Tags::from(&serde_json::json!({"novote": true}));
+        let tagged = Member { name: "n2".into(), tags, ..Member::default() };
+        let members = [(1, Member::default()), (2, tagged)].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert!(!state.is_without_vote(1) && state.is_without_vote(2));
+        assert_eq!(state.set_vote(1, false), Outcome::Done);
+        assert!(state.is_without_vote(1));
+        assert_eq!((state.set_vote(1, true), state.is_without_vote(1)), (Outcome::Done, false));
+        let tagged = "n2 has the tag novote in its file: take that out";
+        assert_eq!(state.set_vote(2, true), Outcome::refused(tagged));
+        assert!(matches!(state.set_vote(3, false), Outcome::Refused(_)));
+    }
+}

@@ -1,0 +1,133 @@
+//! The standbys that consumers of logical decoding wait for.
+//!
+//! A leader that dies may have sent a consumer what no standby had: the consumer goes on behind it, and misses what
+//! the next leader writes up to there. From PostgreSQL 17 on a slot with the property `failover` sends only what
+//! all slots in `synchronized_standby_slots` have. PostgreSQL waits for them without a limit, and without a word
+//! to the consumer.
+//!
+//! Invariant: a standby is named only while it streams and could lead, so that one that is away
+//! holds up no consumer.
+use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::failover::eligibility::may_lead;
+use crate::cluster::state::{ClusterState, Member};
+use crate::cluster::sync::commits_wait_for;
+use crate::postgres::slot::slot_name;
+
+/// The leader's `synchronized_standby_slots`: the slots of the standbys that stream from it and may follow it, in
+/// synchronous mode those of the synchronous ones. `None`: no consumer would wait, whatever the value is. `fresh`
+/// gives a member's facts that are young enough to decide by.
+pub fn awaited_slots<'a>(
+    own: RaftId,
+    cluster: &ClusterState,
+    sql: &SqlFacts,
+    fresh: impl Fn(&RaftId) -> Option<&'a Facts>,
+) -> Option<String> {
+    if sql.in_recovery || !sql.slots.iter().any(|slot| slot.failover) {
+        return None;
+    }
+    let slot = |(id, member): (&RaftId, &Member)| {
+        let counts = cluster.sync.is_none() || commits_wait_for(&member.name, cluster, &fresh);
+        let may_follow = *id != own && counts && may_lead(member, fresh(id)).is_ok();
+        (may_follow && streams(&member.name, sql)).then(|| slot_name(&member.name))
+    };
+    let mut names: Vec<String> = cluster.members.iter().filter_map(slot).collect();
+    names.sort();
+    Some(names.join(", "))
+}
+
+/// True when this member has caught up, and receives what comes by its own slot.
+fn streams(member: &str, sql: &SqlFacts) -> bool {
+    let slot = slot_name(member);
+    let mut senders = sql.replication.iter();
+    senders.any(|w| w.application_name.eq_ignore_ascii_case(member) && w.state == "streaming")
+        && sql.slots.iter().any(|s| s.name == slot && s.physical && s.active && !s.lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::facts::sql::{Slot, Walsender};
+    use crate::cluster::state::Sync;
+    use crate::config::Tags;
+
+    /// n1 leads; N-2 and n3 stream from it.
+    struct Case {
+        cluster: ClusterState,
+        sql: SqlFacts,
+        facts: BTreeMap<RaftId, Facts>,
+    }
+
+    fn sound() -> Case {
+        let mut case = Case {
+            cluster: ClusterState::default(),
+            sql: SqlFacts::default(),
+            facts: BTreeMap::new(),
+        };
+        for (id, name) in [(1, "n1"), (2, "N-2"), (3, "n3")] {
+            let member = Member { name: name.into(), ..Member::default() };
+            case.cluster.members.insert(id, member);
+            let facts = Facts { name: name.into(), has_postgres: true, ..Facts::default() };
+            case.facts.insert(id, facts);
+        }
+        for (name, slot) in [("n-2", "n_2"), ("n3", "n3")] {
+            let (application_name, state) = (name.to_owned(), String::from("streaming"));
+            let sender = Walsender { application_name, state, ..Walsender::default() };
+            case.sql.replication.push(sender);
+            let slot = Slot { name: slot.into(), physical: true, active: true, ..Slot::default() };
+            case.sql.slots.push(slot);
+        }
+        let cdc = Slot { name: "cdc".into(), failover: true, ..Slot::default() };
+        case.sql.slots.push(cdc);
+        case
+    }
+
+    fn awaited(bend: impl FnOnce(&mut Case)) -> Option<String> {
+        let mut case = sound();
+        bend(&mut case);
+        awaited_slots(1, &case.cluster, &case.sql, |id| case.facts.get(id))
+    }
+
+    /// Spec: SL-31, SL-45.
+    #[test]
+    fn consumers_wait_for_all_that_stream_and_may_lead() {
+        assert_eq!(awaited(|_| ()).as_deref(), Some("n3, n_2"));
+        let without_n3 = Some(String::from("n_2"));
+        let never_leads = Tags::from(&json!({"nofailover": true}));
+        let tagged = awaited(|c| c.facts.get_mut(&3).expect("n3").tags = never_leads);
+        assert_eq!(tagged, without_n3);
+        assert_eq!(awaited(|c| c.facts.retain(|id, _| *id != 3)), without_n3, "it is silent");
+        assert_eq!(awaited(|c| c.sql.slots[1].active = false), without_n3, "it is away");
+        assert_eq!(awaited(|c| c.sql.slots[1].lost = true), without_n3);
+        assert_eq!(
+            awaited(|c| c.sql.slots.retain(|slot| slot.name != "n3")),
+            without_n3,
+            "it has no slot"
+        );
+        assert_eq!(awaited(|c| c.sql.replication[1].state = "catchup".into()), without_n3);
+        assert_eq!(awaited(|c| c.sql.replication.clear()).as_deref(), Some(""));
+    }
+
+    /// Spec: SL-45.
+    #[test]
+    fn in_synchronous_mode_consumers_wait_for_the_synchronous() {
+        let with = |names: &[&str]| {
+            let sync_standby = names.iter().map(|name| (*name).to_owned()).collect();
+            let sync = Sync { leader: "n1".into(), sync_standby, ..Sync::default() };
+            awaited(|c| c.cluster.sync = Some(sync))
+        };
+        assert_eq!(with(&["n3"]).as_deref(), Some("n3"));
+        assert_eq!(with(&[]).as_deref(), Some(""), "nobody else may lead");
+    }
+
+    #[test]
+    fn without_a_slot_that_fails_over_no_consumer_waits() {
+        assert_eq!(awaited(|c| c.sql.slots[2].failover = false), None);
+        assert_eq!(awaited(|c| c.sql.in_recovery = true), None);
+    }
+}

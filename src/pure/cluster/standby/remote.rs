@@ -1,0 +1,186 @@
+//! Facts of a standby cluster's leader about the cluster that it follows.
+//!
+//! Soft state, like all facts: asked again and again, gossiped, never a log entry.
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::facts::RemoteFacts;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::config::StandbyCluster;
+
+/// The relation of the remote to this cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RemoteRelation {
+    /// It was not polled yet.
+    #[default]
+    Unknown,
+    /// It does not answer.
+    Silent,
+    /// Another cluster: never followed, rewound to or copied from.
+    Foreign,
+    /// The cluster that ours is a copy of; or there is only an archive, which cannot be polled.
+    Same,
+}
+
+/// Polls in a row that must find the slot in use: a single one may see the connection of the member
+/// that we just take over from.
+pub const SLOT_LOOKS: u8 = 2;
+
+impl RemoteFacts {
+    /// Another server keeps the slot: a former leader whose daemon is dead, or one of a foreign
+    /// cluster.
+    pub fn slot_is_taken(&self) -> bool {
+        self.slot_busy_looks >= SLOT_LOOKS
+    }
+
+    /// Those of a primary at `r:5432`, for tests.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn of_primary(identity: &str, timeline: u32) -> RemoteFacts {
+        RemoteFacts {
+            address: "r:5432".into(),
+            answered_by: Some("r:5432".into()),
+            system_identifier: identity.into(),
+            timeline,
+            accepts_writes: Some(true),
+            ..RemoteFacts::default()
+        }
+    }
+
+    /// The relation of the polled remote to a cluster of this identity.
+    pub fn standing(&self, identity: Option<&str>) -> RemoteRelation {
+        match (&self.answered_by, identity) {
+            (None, _) => RemoteRelation::Silent,
+            (Some(_), Some(own)) if own != self.system_identifier => RemoteRelation::Foreign,
+            (Some(_), _) => RemoteRelation::Same,
+        }
+    }
+}
+
+/// The relation of the remote in `section` to a cluster of this identity, by the last poll.
+pub fn standing(
+    section: &StandbyCluster,
+    facts: Option<&RemoteFacts>,
+    identity: Option<&str>,
+) -> RemoteRelation {
+    match facts.filter(|facts| facts.address == section.address()) {
+        _ if section.host.is_none() => RemoteRelation::Same,
+        None => RemoteRelation::Unknown,
+        Some(facts) => facts.standing(identity),
+    }
+}
+
+/// A standby leader that does not stream, while its remote writes on another timeline: only a
+/// comparison tells whether it still can follow.
+pub fn is_behind_remote(facts: Option<&RemoteFacts>, own: Option<&SqlFacts>) -> bool {
+    let (Some(remote), Some(own)) = (facts, own) else { return false };
+    let streams = own.replication_state.as_deref() == Some("streaming");
+    let elsewhere = remote.timeline > 0 && remote.timeline != own.timeline;
+    own.in_recovery && !streams && elsewhere && remote.accepts_writes == Some(true)
+}
+
+/// The last poll of the remote by the leader, and the identity of this cluster.
+pub type Polled<'a> = (Option<&'a RemoteFacts>, Option<&'a str>);
+
+/// True while the leader of a standby cluster is on an older timeline than this member and can still get ours from
+/// the remote: until then nothing has diverged.
+pub fn leader_lacks_timeline(
+    section: Option<&StandbyCluster>,
+    polled: Polled<'_>,
+    (theirs, ours): (u32, u32),
+) -> bool {
+    let is_followed = |section| !remote_lacks_timeline(section, polled, ours);
+    ours > theirs && section.is_some_and(is_followed)
+}
+
+/// True where the remote accepts writes on an older timeline than this one: no member gets it from there, and a leader
+/// that is on it is rewound.
+pub fn remote_lacks_timeline(
+    section: &StandbyCluster,
+    (facts, identity): Polled<'_>,
+    timeline: u32,
+) -> bool {
+    let polled = facts.filter(|facts| facts.address == section.address());
+    polled.is_some_and(|facts| {
+        let is_same = facts.standing(identity) == RemoteRelation::Same;
+        is_same && facts.accepts_writes == Some(true) && facts.timeline < timeline
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn facts(answered: bool, identity: &str) -> RemoteFacts {
+        RemoteFacts {
+            address: "a:5432".into(),
+            answered_by: answered.then(|| "a".into()),
+            system_identifier: identity.into(),
+            ..RemoteFacts::default()
+        }
+    }
+
+    /// Spec: SC-25, EX-91, EX-94.
+    #[test]
+    fn another_identity_is_a_stranger_and_silence_is_not() {
+        let section = StandbyCluster { host: Some("a".into()), ..StandbyCluster::default() };
+        let at = |facts: Option<&RemoteFacts>| standing(&section, facts, Some("771"));
+        assert_eq!(at(None), RemoteRelation::Unknown);
+        assert_eq!(at(Some(&facts(false, ""))), RemoteRelation::Silent);
+        assert_eq!(at(Some(&facts(true, "771"))), RemoteRelation::Same);
+        assert_eq!(at(Some(&facts(true, "772"))), RemoteRelation::Foreign);
+        let old = RemoteFacts { address: "b:5432".into(), ..facts(true, "772") };
+        assert_eq!(at(Some(&old)), RemoteRelation::Unknown, "that was another remote");
+        let archive = StandbyCluster { restore_command: Some("x".into()), ..Default::default() };
+        assert_eq!(standing(&archive, None, Some("771")), RemoteRelation::Same);
+    }
+
+    /// A replica would wait for ever for a leader that was rewound, or be rewound to one that is late.
+    #[test]
+    fn a_leader_lacks_a_timeline_for_as_long_as_it_can_get_it() {
+        let section = StandbyCluster { host: Some("r".into()), ..StandbyCluster::default() };
+        let writes = |timeline| RemoteFacts::of_primary("771", timeline);
+        let lacks = |remote: &RemoteFacts, ours| {
+            leader_lacks_timeline(Some(&section), (Some(remote), Some("771")), (4, ours))
+        };
+        assert!(lacks(&writes(5), 5) && !lacks(&writes(5), 4));
+        assert!(!lacks(&writes(4), 5), "the remote has no such timeline");
+        let foreign = RemoteFacts { system_identifier: "772".into(), ..writes(4) };
+        let standby = RemoteFacts { accepts_writes: Some(false), ..writes(4) };
+        let last = RemoteFacts { address: "b:5432".into(), ..writes(4) };
+        let silent = RemoteFacts { answered_by: None, ..writes(0) };
+        assert!([foreign, standby, last, silent].iter().all(|remote| lacks(remote, 5)));
+        assert!(!leader_lacks_timeline(None, (None, None), (4, 5)), "it follows no remote");
+    }
+
+    #[test]
+    fn a_member_that_does_not_stream_is_behind_the_remote() {
+        let remote = RemoteFacts { timeline: 2, accepts_writes: Some(true), ..facts(true, "771") };
+        let own = |state: Option<&str>, timeline| SqlFacts {
+            in_recovery: true,
+            timeline,
+            replication_state: state.map(str::to_owned),
+            ..SqlFacts::default()
+        };
+        assert!(is_behind_remote(Some(&remote), Some(&own(None, 1))));
+        assert!(!is_behind_remote(Some(&remote), Some(&own(Some("streaming"), 1))));
+        assert!(!is_behind_remote(Some(&remote), Some(&own(None, 2))));
+        let standby = RemoteFacts { accepts_writes: Some(false), ..remote };
+        assert!(
+            !is_behind_remote(Some(&standby), Some(&own(None, 1))),
+            "nobody rewinds to a standby"
+        );
+    }
+
+    #[test]
+    fn a_primary_or_one_on_the_remotes_timeline_is_not_behind() {
+        let remote =
+            |timeline| RemoteFacts { timeline, accepts_writes: Some(true), ..facts(true, "771") };
+        let own = |in_recovery| SqlFacts { in_recovery, timeline: 1, ..SqlFacts::default() };
+        assert!(is_behind_remote(Some(&remote(2)), Some(&own(true))));
+        assert!(!is_behind_remote(Some(&remote(2)), Some(&own(false))));
+        assert!(!is_behind_remote(Some(&remote(0)), Some(&own(true))), "it did not say");
+        assert!(!is_behind_remote(Some(&remote(2)), None) && !is_behind_remote(None, None));
+        let busy = |slot_busy_looks| RemoteFacts { slot_busy_looks, ..remote(1) }.slot_is_taken();
+        assert!(!busy(1) && busy(2));
+    }
+}

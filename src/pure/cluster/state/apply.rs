@@ -1,0 +1,281 @@
+//! How each command changes the replicated state: total, deterministic, guarded.
+use serde_json::Value;
+
+use super::command::{Command, Outcome};
+use super::config_patch::merge;
+use super::{
+    ClusterState, DECISIONS_MAX, Decision, HistoryRow, Initialize, InitializeFailure, Lease,
+    Purpose, Status,
+};
+use crate::cluster::RaftId;
+use crate::cluster::failover::timelines::Timelines;
+use crate::config::HISTORY_MAX;
+use crate::postgres::slot::share_a_name;
+use crate::postgres::wal::timeline_history::Switch;
+
+mod lease;
+
+impl ClusterState {
+    /// Applies one command that was committed at `index`.
+    pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
+        self.applied = index;
+        match command {
+            Command::SetMember { id, member } => self.set_member(id, member),
+            Command::RemoveMember { id, even_if_alive } => self.remove_member(id, even_if_alive),
+            Command::KeepMember { id, reason } => self.keep_member(id, reason),
+            Command::SetVote { id, vote } => self.set_vote(id, vote),
+            Command::IssueToken { token } => self.issue_token(token),
+            Command::RevokeToken { key } => self.revoke_token(key),
+            Command::Grant { config_version: Some(version), .. }
+                if self.config.is_some() && version != self.config_version =>
+            {
+                Outcome::refused("the configuration that it was judged under was changed meanwhile")
+            }
+            Command::Grant { epoch, holder, ttl_ms, purpose, decision, timeline, copy, .. } => {
+                self.timeline = self.timeline.max(timeline);
+                let lease = Lease::new(holder, epoch, ttl_ms, purpose);
+                self.grant(index, lease, decision, (copy, timeline))
+            }
+            Command::LeaseOver { epoch, judged_at, .. } if self.is_void(epoch, judged_at) => {
+                Outcome::refused("the cluster is paused, or was since this was judged")
+            }
+            Command::LeaseOver { epoch, last, .. } => self.end_lease(epoch, last),
+            Command::EndPause { epoch, resumed } => self.end_pause(epoch, resumed),
+            Command::LeaderIsDown { epoch } => self.leader_is_down(epoch),
+            Command::ReplaceLeader { epoch, candidate } => self.replace_leader(epoch, candidate),
+            Command::Release { epoch, shutdown, hand_over_to, carried_out, .. } => {
+                self.release(epoch, shutdown, (hand_over_to, carried_out))
+            }
+            Command::Retime { epoch, ttl_ms, expected } => self.retime(epoch, ttl_ms, expected),
+            Command::Initialised { epoch, system_identifier, config } => {
+                self.initialised(index, epoch, system_identifier, config)
+            }
+            Command::InitialiseFailed { epoch, node, reason, at } => {
+                self.initialise_failed(epoch, node, reason, at)
+            }
+            Command::NobodyEligible { decision } => {
+                self.remember(decision);
+                Outcome::Done
+            }
+            Command::SetConfig { value, expected } => self.set_config(index, value, expected),
+            Command::PatchConfig { patch } => self.patch_config(index, patch),
+            Command::SetFailover { request } => self.set_failover(request),
+            Command::ClearFailover { expected } => self.clear_failover(expected),
+            Command::SetSync { epoch, sync, expected } => {
+                self.set_sync(index, epoch, sync, expected)
+            }
+            Command::SetFailsafe { epoch, members, named_by, expected } => {
+                let named = members.map(|members| (members, named_by));
+                self.set_failsafe(index, epoch, named, expected)
+            }
+            Command::AddHistory { row, timeline, way } => self.add_history(row, timeline, &way),
+            Command::NotePhases { change } => self.note_phases(change),
+            Command::NoteLoss { loss } => self.note_loss(loss),
+            Command::NoteEvent { event } => self.note_event(event),
+            Command::NoteDeadVoter { id, silent_s } => self.note_dead_voter(id, silent_s),
+            Command::DateEvents { at } => self.date_events(&at),
+            Command::PromoteCluster { order } => self.promote_cluster(index, order),
+            Command::LeaveStandby { epoch, timeline, config_version } => {
+                self.leave_standby((index, epoch), timeline, config_version)
+            }
+            Command::Demoted { epoch, shutdown } => self.demoted(epoch, shutdown),
+        }
+    }
+
+    /// Applies a command that this member proposed. Facts that the holder alone knows come from the
+    /// holder only; a member's description comes from that member only (SEC-9).
+    pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
+        if self.is_its_own(origin, &command) {
+            return self.apply(index, command);
+        }
+        self.applied = index;
+        Outcome::refused(format!("{origin:016x} may not say this"))
+    }
+
+    fn is_its_own(&self, origin: RaftId, command: &Command) -> bool {
+        match command {
+            Command::SetMember { id, .. } => *id == origin,
+            Command::NoteEvent { event } => {
+                let asked = event.operator.as_ref().map(|operator| operator.member.as_str());
+                asked.is_some() && asked == self.name_of(origin)
+            }
+            Command::NoteLoss { loss } => {
+                let of = loss.found.as_ref().map(|found| found.member.as_str());
+                of.is_some() && of == self.name_of(origin)
+            }
+            Command::Release { epoch, .. }
+            | Command::Retime { epoch, .. }
+            | Command::EndPause { epoch, .. }
+            | Command::Initialised { epoch, .. }
+            | Command::InitialiseFailed { epoch, .. }
+            | Command::SetSync { epoch, .. }
+            | Command::SetFailsafe { epoch, .. }
+            | Command::LeaveStandby { epoch, .. }
+            | Command::Demoted { epoch, .. } => {
+                let other = |lease: &Lease| lease.epoch == *epoch && lease.holder != origin;
+                !self.lease.as_ref().is_some_and(other)
+            }
+            _ => true,
+        }
+    }
+
+    pub(crate) fn with_lease(&mut self, epoch: u64, change: impl FnOnce(&mut Self)) -> Outcome {
+        match &self.lease {
+            Some(lease) if lease.epoch == epoch => {
+                change(self);
+                Outcome::Done
+            }
+            Some(lease) => {
+                Outcome::refused(format!("the lease is now of epoch {}, not {epoch}", lease.epoch))
+            }
+            None => Outcome::refused(format!("the lease of epoch {epoch} is over")),
+        }
+    }
+
+    fn set_member(&mut self, id: RaftId, member: super::Member) -> Outcome {
+        let Some(known) = self.members.get(&id) else {
+            return Outcome::refused(format!("{id:016x} is no member"));
+        };
+        // A node that is back after the loss of its state has been let in under its name. A member that takes one later
+        // would pass for the other. Versions without keys do not know this rule.
+        let is_renamed = self.has_keys() && known.name != member.name;
+        // A key is replaced, and never forgotten: the place would be anybody's.
+        let member = super::Member { key: member.key.or(known.key), ..member };
+        let namesake = self.members.iter().find(|(other, known)| {
+            **other != id
+                && (is_renamed || known.raft_addr != member.raft_addr)
+                && share_a_name(&known.name, &member.name)
+        });
+        if let Some((_, known)) = namesake {
+            return Outcome::refused(format!(
+                "PostgreSQL cannot tell {} from the member {}",
+                member.name, known.name
+            ));
+        }
+        self.members.insert(id, member);
+        Outcome::Done
+    }
+
+    fn set_sync(
+        &mut self,
+        index: u64,
+        epoch: u64,
+        sync: Option<super::Sync>,
+        expected: Option<u64>,
+    ) -> Outcome {
+        if expected.is_some_and(|version| version != self.sync_version) {
+            return Outcome::refused("the synchronous set was changed meanwhile");
+        }
+        let leaves = |name: &String| self.removing.values().any(|other| other == name);
+        if let Some(name) = sync.iter().flat_map(|s| &s.sync_standby).find(|n| leaves(n)) {
+            return Outcome::refused(format!("{name} is being removed"));
+        }
+        self.with_lease(epoch, |s| (s.sync, s.sync_version) = (sync, index))
+    }
+
+    fn initialised(&mut self, index: u64, epoch: u64, sysid: String, config: Value) -> Outcome {
+        if self.initialize == (Initialize::Done { system_identifier: sysid.clone() }) {
+            // Proposed again by a node that died before it received the answer.
+            return self.with_lease(epoch, |_| {});
+        }
+        if self.initialize != Initialize::Absent {
+            return Outcome::refused("the cluster exists already");
+        }
+        self.with_lease(epoch, |s| {
+            s.config = Some(config);
+            s.config_version = index;
+            // Before the identity: a cluster that begins as a standby was never a primary one.
+            s.note_standby();
+            s.initialize = Initialize::Done { system_identifier: sysid };
+            s.initialize_failure = None;
+            // What an earlier attempt wrote is no part of this cluster, whatever its timeline.
+            (s.timelines, s.status) = (Timelines::default(), Status::default());
+            if let Some(lease) = &mut s.lease {
+                lease.purpose = Purpose::Lead;
+            }
+            s.note_ttl();
+        })
+    }
+
+    fn initialise_failed(
+        &mut self,
+        epoch: u64,
+        node: String,
+        reason: String,
+        at: String,
+    ) -> Outcome {
+        self.with_lease(epoch, |s| {
+            let attempts = s.initialize_failure.as_ref().map_or(0, |f| f.attempts) + 1;
+            s.initialize_failure = Some(InitializeFailure { node, reason, attempts, at });
+            s.lease = None;
+        })
+    }
+
+    fn set_config(&mut self, index: u64, value: Value, expected: Option<u64>) -> Outcome {
+        if self.initialize == Initialize::Absent {
+            return Outcome::refused("the cluster is not initialised yet");
+        }
+        if expected.is_some_and(|version| version != self.config_version) {
+            return Outcome::refused("the configuration was changed by somebody else meanwhile");
+        }
+        self.config = Some(value);
+        self.config_version = index;
+        self.note_standby();
+        self.note_ttl();
+        self.note_pause(index);
+        Outcome::Done
+    }
+
+    fn patch_config(&mut self, index: u64, patch: Value) -> Outcome {
+        let Some(config) = &mut self.config else {
+            return Outcome::refused("the cluster is not initialised yet");
+        };
+        merge(config, &patch);
+        self.config_version = index;
+        self.note_standby();
+        self.note_ttl();
+        self.note_pause(index);
+        Outcome::Done
+    }
+
+    fn add_history(&mut self, row: HistoryRow, timeline: u32, way: &[Switch]) -> Outcome {
+        if way.last().is_none_or(|left| left.timeline != row.timeline || left.at != row.lsn) {
+            return Outcome::refused("the row is not the end of the history that was read");
+        }
+        let is_late = self.timelines.newest().is_some_and(|newest| newest > timeline);
+        self.timelines.note(timeline, way);
+        self.note_last_report(&row.timestamp);
+        if is_late {
+            return Outcome::Done; // another leader has begun a newer one meanwhile
+        }
+        let is_ours = |old: &HistoryRow| {
+            way.iter().any(|switch| (switch.timeline, switch.at) == (old.timeline, old.lsn))
+        };
+        self.history.retain(|old| old.timeline != row.timeline && is_ours(old));
+        self.history.push(row);
+        self.pause.iter_mut().for_each(|pause| pause.handing_over = false);
+        let wanted = self.dynamic().max_timelines_history;
+        let most = if wanted == 0 { HISTORY_MAX } else { wanted };
+        let excess = self.history.len().saturating_sub(most);
+        self.history.drain(..excess);
+        Outcome::Done
+    }
+
+    /// Keeps the last decisions, and always the last one that named a leader, however often no member followed: by
+    /// that one a second primary is judged, and the operator's word that the last leader is down.
+    pub(crate) fn remember(&mut self, decision: Decision) {
+        self.decisions.push(decision);
+        let excess = self.decisions.len().saturating_sub(DECISIONS_MAX);
+        let named = self.decisions.iter().rposition(|decision| decision.winner.is_some());
+        // A member of a version before keys forgets it, and all have to know the same.
+        if let Some(last) = named.filter(|last| *last < excess && self.has_keys()) {
+            self.decisions.swap(last, excess);
+        }
+        self.decisions.drain(..excess);
+    }
+}
+
+#[cfg(test)]
+mod lease_tests;
+#[cfg(test)]
+mod tests;

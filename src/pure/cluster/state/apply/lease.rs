@@ -1,0 +1,204 @@
+//! How the leader lease is granted, changed and ended, and the requests to move it.
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::state::command::Outcome;
+use crate::cluster::state::{
+    ClusterState, CopyId, Decision, FailoverRequest, Initialize, Lease, Purpose, Status,
+};
+
+impl ClusterState {
+    pub(super) fn grant(
+        &mut self,
+        index: u64,
+        lease: Lease,
+        decision: Decision,
+        (copy, timeline): (Option<CopyId>, u32),
+    ) -> Outcome {
+        if let Some(held) = &self.lease {
+            return Outcome::refused(format!("the lease of epoch {} is not over", held.epoch));
+        }
+        if lease.epoch != self.epoch + 1 {
+            return Outcome::refused(format!(
+                "epoch {} does not follow {}",
+                lease.epoch, self.epoch
+            ));
+        }
+        if !self.members.contains_key(&lease.holder) {
+            return Outcome::refused(format!("{} is no longer a member", lease.holder));
+        }
+        if self.removing.contains_key(&lease.holder) {
+            return Outcome::refused(format!("{} is being removed", lease.holder));
+        }
+        let wanted = self.order_in_force().and_then(|order| order.candidate.as_deref());
+        if self.is_outside_failsafe(lease.holder, wanted) {
+            return Outcome::refused("the last leader may still write, and does not know of it");
+        }
+        if !self.may_grant() {
+            return Outcome::refused("the cluster is paused: nobody is chosen by itself");
+        }
+        let creates = lease.purpose == Purpose::Initialise;
+        if creates != (self.initialize == Initialize::Absent) {
+            return Outcome::refused("the cluster's existence changed meanwhile");
+        }
+        self.epoch = lease.epoch;
+        self.lease = Some(lease);
+        self.failsafe.iter_mut().for_each(|failsafe| failsafe.released = false);
+        self.note_ttl();
+        if !creates {
+            self.end_failover();
+            self.name_synchronous_leader(copy, timeline);
+            self.sync_version = index;
+        }
+        self.remember(decision);
+        Outcome::Done
+    }
+
+    /// In synchronous modes the new leader alone is known to hold everything, from the very entry
+    /// that makes it the leader: what it acknowledges before it has named its own standbys would
+    /// else be lost to a member of the old set.
+    fn name_synchronous_leader(&mut self, copy: Option<CopyId>, timeline: u32) {
+        let holder = self.lease.as_ref().and_then(|lease| self.name_of(lease.holder));
+        let Some(leader) = holder.map(str::to_string) else { return };
+        // One without a number gets it when it is promoted.
+        let copy = copy.filter(|copy| *copy != 0);
+        // One that was promoted by hand leads on where it is, which may be below a timeline that was reserved since.
+        // A member of before keys keeps the newest one here, and the state of all members has to be the same.
+        let is_told = timeline > 0 && self.has_keys();
+        let timeline = if is_told { timeline } else { self.timeline };
+        // One that leads again was a standby meanwhile, and waits for none at first.
+        let old = self.sync.take_if(|sync| sync.leader != leader || is_told && sync.timeline == 0);
+        if let Some(sync) = old {
+            self.sync = Some(sync.granted(leader, copy, timeline));
+        } else if is_told {
+            // The timeline that an earlier grant reserved for it may be newer, and never have begun.
+            self.sync.iter_mut().for_each(|sync| sync.timeline = sync.timeline.min(timeline));
+        }
+    }
+
+    pub(super) fn end_lease(&mut self, epoch: u64, last: Option<LastLeader>) -> Outcome {
+        self.with_lease(epoch, |s| {
+            s.lease = None;
+            s.note_end_by_time();
+            s.failover_in_force |= s.is_replaced(epoch);
+            s.end_pause_without_leader();
+            if let Some(last) = last {
+                s.timelines = last.timelines(s);
+                s.status = Status { optime: last.at, timeline: last.on };
+            }
+        })
+    }
+
+    pub(super) fn release(
+        &mut self,
+        epoch: u64,
+        shutdown: Option<Status>,
+        (hand_over_to, carried_out): (Option<String>, bool),
+    ) -> Outcome {
+        self.with_lease(epoch, |s| {
+            s.lease = None;
+            s.widen_failsafe();
+            if let Some(status) = shutdown {
+                s.status = status;
+            }
+            s.failover_in_force = s.failover.is_some() && hand_over_to.is_some();
+            s.failover_in_force |= s.is_replaced(epoch) && !carried_out;
+            s.pause.iter_mut().for_each(|pause| pause.handing_over |= hand_over_to.is_some());
+            s.end_pause_without_leader();
+            match (&mut s.failover, hand_over_to) {
+                (Some(request), Some(to)) => request.candidate = Some(to),
+                (Some(request), None)
+                    if carried_out
+                        || request.candidate.is_none() && request.scheduled_at.is_none() =>
+                {
+                    s.failover = None;
+                }
+                _ => {}
+            }
+        })
+    }
+
+    pub(super) fn retime(&mut self, epoch: u64, ttl_ms: u64, expected: u64) -> Outcome {
+        let known = self.lease.as_ref().filter(|lease| lease.epoch == epoch);
+        if known.is_some_and(|lease| lease.retimes != expected) {
+            return Outcome::refused("the ttl was changed meanwhile");
+        }
+        self.with_lease(epoch, |s| {
+            if let Some(lease) = &mut s.lease {
+                (lease.ttl_ms, lease.lowest_ms) = (ttl_ms, None);
+                lease.retimes += 1;
+            }
+            s.note_ttl();
+        })
+    }
+
+    /// Remembers the lowest ttl that the configuration asks for under this lease.
+    pub(super) fn note_ttl(&mut self) {
+        if self.lease.is_none() || self.config.is_none() {
+            return;
+        }
+        let wanted = self.dynamic().ttl_ms;
+        let Some(lease) = &mut self.lease else { return };
+        if wanted < lease.counted_ms() {
+            lease.lowest_ms = Some(wanted);
+        }
+    }
+
+    /// Without a leader the request counts at once: no member has to hand over first.
+    pub(super) fn set_failover(&mut self, request: FailoverRequest) -> Outcome {
+        let at_once = request.leader.is_none() && request.scheduled_at.is_none();
+        self.failover_in_force = at_once && self.lease.is_none();
+        self.failover = Some(request);
+        self.keep_lease();
+        Outcome::Done
+    }
+
+    /// The request that called the leader down is gone: from now on the pause keeps its lease, and its guard may have no
+    /// deadline. An end that was judged before must not land under a later request of that kind.
+    fn keep_lease(&mut self) {
+        let was_down = self.pause.as_mut().and_then(|pause| pause.leader_is_down.take());
+        if was_down.is_some() {
+            self.last_pause = self.applied;
+        }
+    }
+
+    /// The operator answers for it that the leader is down: its lease runs out although the cluster is paused, and then
+    /// the candidate leads. A leader that is up after all hands over to it, as for any request.
+    pub(super) fn replace_leader(&mut self, epoch: u64, candidate: String) -> Outcome {
+        if !self.is_paused() {
+            return Outcome::refused("the cluster is not paused: another one leads by itself");
+        }
+        self.with_lease(epoch, |s| {
+            let candidate = Some(candidate);
+            s.set_failover(FailoverRequest { candidate, ..FailoverRequest::default() });
+            s.pause.iter_mut().for_each(|pause| pause.leader_is_down = Some(epoch));
+        })
+    }
+
+    /// The request for a change of leader was made in the knowledge that this leader is down.
+    fn is_replaced(&self, epoch: u64) -> bool {
+        let pause = self.pause.as_ref();
+        self.failover.is_some() && pause.is_some_and(|it| it.leader_is_down == Some(epoch))
+    }
+
+    /// A leader was granted the lease: only a request that waits for its time, and means this very
+    /// leader, goes on waiting.
+    fn end_failover(&mut self) {
+        let leader = self.leader().map(str::to_string);
+        let executed = std::mem::take(&mut self.failover_in_force);
+        let waits = |request: &FailoverRequest| {
+            !executed && request.scheduled_at.is_some() && request.leader == leader
+        };
+        self.failover = self.failover.take().filter(waits);
+    }
+
+    pub(super) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
+        if expected.is_some() && expected != self.failover {
+            return Outcome::refused("the request was replaced meanwhile");
+        }
+        self.failover_in_force = false;
+        self.keep_lease();
+        match self.failover.take() {
+            Some(_) => Outcome::Done,
+            None => Outcome::refused("no failover or switchover is requested"),
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Which grants the log takes, and what a lease changes from its grant to its end.
+use super::tests::{free, granted};
+use super::*;
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::{FailoverRequest, Member, Sync};
+use crate::postgres::wal::lsn::Lsn;
+
+/// Facts that the holder alone knows come from the holder only.
+/// Spec: SEC-9.
+#[test]
+fn only_the_holder_speaks_of_its_lease_and_only_oneself_of_oneself() {
+    let lease = Lease::new(1, 4, 6000, Purpose::Lead);
+    let members = [(1, Member::default())].into();
+    let held = ClusterState { epoch: 4, lease: Some(lease), members, ..ClusterState::default() };
+    let commands = [
+        Command::Retime { epoch: 4, ttl_ms: 1, expected: 0 },
+        Command::SetSync { epoch: 4, sync: None, expected: None },
+        Command::Demoted { epoch: 4, shutdown: Status::default() },
+        Command::SetMember { id: 1, member: Member::default() },
+        Command::Release {
+            epoch: 4,
+            reason: String::new(),
+            shutdown: None,
+            hand_over_to: None,
+            carried_out: false,
+        },
+    ];
+    for command in commands {
+        let mut state = held.clone();
+        let refused = state.apply_of(2, 9, command.clone());
+        assert!(matches!(refused, Outcome::Refused(_)), "{command:?}");
+        assert_eq!(state, ClusterState { applied: 9, ..held.clone() }, "{command:?}");
+        assert_eq!(held.clone().apply_of(1, 9, command.clone()), Outcome::Done, "{command:?}");
+    }
+}
+
+/// Daemons forget how far the leader was, and new ones never heard it. Promise P2.
+#[test]
+fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
+    let lease = Lease::new(1, 4, 6000, Purpose::Lead);
+    let mut state = ClusterState { epoch: 4, lease: Some(lease), ..ClusterState::default() };
+    let left = Some(Switch { timeline: 1, at: Lsn(100) });
+    let last = Some(LastLeader { epoch: 4, on: 2, at: Lsn(900), left });
+    let over = Command::LeaseOver { epoch: 4, reason: String::new(), last, judged_at: None };
+    assert_eq!(state.apply(9, over), Outcome::Done);
+    assert_eq!(state.status, Status { optime: Lsn(900), timeline: 2 });
+    assert_eq!(state.timelines.kept(1, Lsn(500)), Some((1, Lsn(100))), "its timeline counts");
+    let unknown = LastLeader::default();
+    assert_eq!(unknown.optime(&state, &state.timelines), Lsn(900));
+}
+
+/// A configuration that the operator changed before the grant stands in the log counts for the
+/// grant.
+#[test]
+fn a_grant_judged_under_another_configuration_is_refused() {
+    let decision = Decision {
+        epoch: 5,
+        winner: None,
+        reason: String::new(),
+        verdicts: vec![],
+        at: String::new(),
+    };
+    let grant = |config_version| Command::Grant {
+        epoch: 5,
+        holder: 1,
+        ttl_ms: 2000,
+        purpose: Purpose::Lead,
+        decision: decision.clone(),
+        timeline: 7,
+        copy: None,
+        config_version,
+    };
+    let free = ClusterState {
+        epoch: 4,
+        initialize: Initialize::Done { system_identifier: String::from("7") },
+        members: [(1, Member::default())].into(),
+        config: Some(serde_json::json!({})),
+        config_version: 9,
+        ..ClusterState::default()
+    };
+    let mut late = free.clone();
+    assert!(matches!(late.apply(10, grant(Some(8))), Outcome::Refused(_)));
+    assert_eq!(late, ClusterState { applied: 10, ..free.clone() });
+    assert_eq!(free.clone().apply(10, grant(Some(9))), Outcome::Done);
+    assert_eq!(free.clone().apply(10, grant(None)), Outcome::Done, "of an earlier version");
+}
+
+/// Spec: SD-6.
+#[test]
+fn a_grant_ends_a_request_unless_it_waits_for_its_time_with_this_leader() {
+    let members = [(1, "a"), (2, "b")]
+        .map(|(id, name)| (id, Member { name: name.into(), ..Member::default() }));
+    let left = |leader: &str, scheduled_at: Option<&str>, failover_in_force| {
+        let request = FailoverRequest {
+            leader: Some(leader.into()),
+            candidate: None,
+            scheduled_at: scheduled_at.map(str::to_owned),
+        };
+        let mut state = ClusterState {
+            epoch: 4,
+            initialize: Initialize::Done { system_identifier: String::from("7") },
+            members: members.clone().into(),
+            failover: Some(request),
+            failover_in_force,
+            ..ClusterState::default()
+        };
+        let decision =
+            serde_json::json!({"epoch": 5, "winner": "a", "reason": "", "verdicts": [], "at": ""});
+        let grant = Command::Grant {
+            epoch: 5,
+            holder: 1,
+            ttl_ms: 2000,
+            purpose: Purpose::Lead,
+            decision: serde_json::from_value(decision).expect("a decision"),
+            timeline: 0,
+            copy: None,
+            config_version: None,
+        };
+        assert_eq!(state.apply(9, grant), Outcome::Done);
+        (state.failover.is_some(), state.failover_in_force)
+    };
+    assert_eq!(left("a", Some("later"), false), (true, false));
+    assert_eq!(left("a", Some("now"), true), (false, false), "it was carried out");
+    assert_eq!(left("b", Some("later"), false), (false, false), "it meant another leader");
+    assert_eq!(left("a", None, false), (false, false));
+}
+
+/// A late proposal would give the lease a ttl that its holder's guard is bound to no longer.
+#[test]
+fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
+    let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+    let config = Some(serde_json::json!({"ttl": 6}));
+    let mut state = ClusterState { lease, config, ..free() };
+    let known = |state: &ClusterState| {
+        let lease = state.lease.as_ref().expect("it is held");
+        (lease.ttl_ms, lease.lowest_ms, lease.retimes)
+    };
+    let asks = |ttl: u64| Command::PatchConfig { patch: serde_json::json!({ "ttl": ttl }) };
+    let retimes = |ttl_ms, expected| Command::Retime { epoch: 4, ttl_ms, expected };
+    let anew = Command::SetConfig { value: serde_json::json!({"ttl": 3}), expected: None };
+    for (command, wanted) in [
+        (asks(6), (6000, None, 0)),
+        (asks(9), (6000, None, 0)),
+        (asks(3), (6000, Some(3000), 0)),
+        (asks(4), (6000, Some(3000), 0)),
+        (retimes(4000, 0), (4000, None, 1)),
+        (retimes(9000, 1), (9000, Some(4000), 2)),
+        (anew, (9000, Some(3000), 2)),
+    ] {
+        assert_eq!(state.apply(1, command.clone()), Outcome::Done, "{command:?}");
+        assert_eq!(known(&state), wanted, "{command:?}");
+    }
+    assert!(matches!(state.apply(2, retimes(5000, 0)), Outcome::Refused(_)));
+    assert_eq!(known(&state).0, 9000, "that came too late");
+}
+
+#[test]
+fn a_grant_needs_a_free_lease_the_next_number_and_a_member() {
+    assert!(granted(&free(), 5, 1, 0).is_some(), "no configuration was changed meanwhile");
+    assert!(granted(&free(), 4, 1, 0).is_none() && granted(&free(), 6, 1, 0).is_none());
+    assert!(granted(&free(), 5, 3, 0).is_none());
+    let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+    assert!(granted(&ClusterState { lease, ..free() }, 5, 1, 0).is_none());
+    let initialize = Initialize::Absent;
+    assert!(granted(&ClusterState { initialize, ..free() }, 5, 1, 0).is_none());
+}
+
+/// The arbiter takes it out next: a lease, or a place in the synchronous set, would belong to no member.
+#[test]
+fn a_member_that_is_being_removed_neither_leads_nor_is_synchronous() {
+    let state = ClusterState { removing: [(1, "a".to_owned())].into(), ..free() };
+    assert!(granted(&state, 5, 1, 0).is_none() && granted(&state, 5, 2, 0).is_some());
+    let led = ClusterState { lease: Some(Lease::new(2, 4, 6000, Purpose::Lead)), ..state };
+    let named = |name: &str| {
+        let sync = Some(Sync { sync_standby: vec![name.into()], ..Sync::default() });
+        led.clone().apply(9, Command::SetSync { epoch: 4, sync, expected: None }) == Outcome::Done
+    };
+    assert!(!named("a") && named("c"));
+}
+
+/// Commits that a new leader acknowledges before it names its standbys are on no other member.
+#[test]
+fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
+    let sync = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
+    let state = ClusterState { sync: Some(sync.clone()), ..free() };
+    let named = |holder, copy| {
+        let state = granted(&state, 5, holder, copy).expect("it is granted");
+        assert_eq!((state.timeline, state.sync_version), (5, 9));
+        state.sync.expect("there is one")
+    };
+    assert_eq!(named(2, 7), sync.clone().granted("b".into(), Some(7), 5));
+    assert_eq!(named(2, 0), sync.clone().granted("b".into(), None, 5), "its copy has no number");
+    assert_eq!(named(1, 7), sync, "it leads again");
+}
+
+/// Timelines 6 and 7 were reserved in vain, and a was promoted by hand to 5: the log took it for one that never led, and
+/// what it had acknowledged could be lost with it. Promise P2.
+#[test]
+fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
+    let sync = Some(Sync { leader: "b".into(), ..Sync::default() });
+    let named = |key: Option<NodeKey>| {
+        let mut state = ClusterState { timeline: 7, sync: sync.clone(), ..free() };
+        state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
+        let state = granted(&state, 5, 1, 3).expect("it is granted");
+        (state.timeline, state.sync.expect("there is one").timeline)
+    };
+    assert_eq!(named(Some(NodeKey([7; 32]))), (7, 5));
+    assert_eq!(named(None), (7, 7), "as a member of before keys has it");
+}
+
+/// It was a standby meanwhile, and waits for none: those of before lack what it acknowledges first. Promise P2.
+#[test]
+fn a_leader_that_leads_again_has_no_standby_at_first() {
+    let named = |sync: &Sync| {
+        let mut state = ClusterState { timeline: 7, sync: Some(sync.clone()), ..free() };
+        let key = Some(NodeKey([7; 32]));
+        state.members.insert(2, Member { name: "b".into(), key, ..Member::default() });
+        granted(&state, 5, 1, 3).and_then(|state| state.sync).expect("there is one")
+    };
+    let old = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
+    let alone = |timeline| old.clone().granted("a".into(), Some(3), timeline);
+    assert_eq!(named(&old), alone(5));
+    assert_eq!(named(&alone(4)), alone(4), "granted again: it may have begun the first one");
+    assert_eq!(named(&alone(7)), alone(5), "that never began: it was promoted by hand");
+}
+
+#[test]
+fn a_synchronous_set_replaces_only_the_one_that_its_leader_knew() {
+    let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+    let state = ClusterState { lease, sync_version: 7, ..free() };
+    let set = |expected| {
+        let mut state = state.clone();
+        let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
+        let is_done =
+            state.apply(9, Command::SetSync { epoch: 4, sync, expected }) == Outcome::Done;
+        (is_done, state.sync.is_some(), state.sync_version)
+    };
+    assert_eq!((set(None), set(Some(7))), ((true, true, 9), (true, true, 9)));
+    assert_eq!(set(Some(6)), (false, false, 7));
+}
+
+#[test]
+fn a_request_counts_at_once_only_without_a_leader() {
+    let counts = |leader: Option<&str>, scheduled_at: Option<&str>, is_led: bool| {
+        let lease = is_led.then(|| Lease::new(1, 4, 6000, Purpose::Lead));
+        let mut state = ClusterState { lease, ..free() };
+        let [leader, scheduled_at] = [leader, scheduled_at].map(|text| text.map(str::to_owned));
+        let request = FailoverRequest { leader, candidate: Some("b".into()), scheduled_at };
+        assert_eq!(state.apply(9, Command::SetFailover { request }), Outcome::Done);
+        state.failover_in_force
+    };
+    assert!(counts(None, None, false) && !counts(None, None, true));
+    assert!(!counts(Some("a"), None, false) && !counts(None, Some("later"), false));
+}
+
+/// The file may have been edited since the lease was granted: until the log knows, no shorter ttl counts.
+#[test]
+fn a_new_cluster_counts_on_the_ttl_of_its_first_configuration() {
+    let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
+    let mut state = ClusterState { lease, initialize: Initialize::Absent, ..free() };
+    let (system_identifier, config) = (String::from("7"), serde_json::json!({"ttl": 3}));
+    let created = Command::Initialised { epoch: 4, system_identifier, config };
+    assert_eq!(state.apply(9, created), Outcome::Done);
+    assert_eq!(state.lease.and_then(|lease| lease.lowest_ms), Some(3000));
+}
+
+/// Every daemon is started again, a standby that was far behind before the others: only the log knows what it lacks.
+/// Promise P2.
+#[test]
+fn a_lease_that_is_given_back_leaves_the_end_of_the_wal() {
+    let known = |shutdown: Option<Status>| {
+        let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+        let status = Status { optime: Lsn(100), timeline: 2 };
+        let mut state = ClusterState { lease, status, ..free() };
+        let release = Command::Release {
+            epoch: 4,
+            reason: String::new(),
+            shutdown,
+            hand_over_to: None,
+            carried_out: false,
+        };
+        assert_eq!(state.apply(9, release), Outcome::Done);
+        (state.status.timeline, state.status.optime)
+    };
+    assert_eq!(known(Some(Status { optime: Lsn(900), timeline: 3 })), (3, Lsn(900)));
+    assert_eq!(known(None), (2, Lsn(100)), "it did not stop in order");
+}

@@ -1,0 +1,320 @@
+//! Which entries of the log are refused.
+use super::*;
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::{FailoverRequest, Member, Pause};
+use crate::postgres::wal::lsn::Lsn;
+
+/// A first attempt restored a backup and began timeline 2; the second one ran initdb. Every position on
+/// timeline 1 counted as left behind at the end of that backup, and any member could lead. Promise P2.
+#[test]
+fn a_failed_creation_leaves_no_timeline() {
+    let lease = |epoch| Some(Lease::new(1, epoch, 6000, Purpose::Initialise));
+    let mut state = ClusterState { epoch: 1, lease: lease(1), ..ClusterState::default() };
+    let left = Some(Switch { timeline: 1, at: Lsn(100) });
+    let last = Some(LastLeader { epoch: 1, on: 2, at: Lsn(900), left });
+    let over = Command::LeaseOver { epoch: 1, reason: String::new(), last, judged_at: None };
+    assert_eq!(state.apply(9, over), Outcome::Done);
+    (state.epoch, state.lease) = (2, lease(2));
+    let (system_identifier, config) = (String::from("7"), Value::Null);
+    assert_eq!(
+        state.apply(10, Command::Initialised { epoch: 2, system_identifier, config }),
+        Outcome::Done
+    );
+    assert_eq!(state.timelines.kept(1, Lsn(500)), Some((1, Lsn(500))));
+    assert_eq!(state.status, Status::default());
+}
+
+/// A leader that never got anywhere had begun a timeline, and another one begins its own from before it.
+#[test]
+fn an_abandoned_timeline_leaves_the_history() {
+    let mut state = ClusterState::default();
+    let mut begins = |index, timeline, way: &[(u32, u64)]| {
+        let way: Vec<Switch> =
+            way.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect();
+        let left = way.last().expect("it left another");
+        let row = HistoryRow {
+            timeline: left.timeline,
+            lsn: left.at,
+            reason: String::new(),
+            timestamp: String::new(),
+            new_leader: String::from("n1"),
+        };
+        assert_eq!(state.apply(index, Command::AddHistory { row, timeline, way }), Outcome::Done);
+        state.history.iter().map(|row| (row.timeline, row.lsn.0)).collect::<Vec<_>>()
+    };
+    assert_eq!(begins(1, 2, &[(1, 100)]), [(1, 100)]);
+    assert_eq!(begins(2, 3, &[(1, 100), (2, 200)]), [(1, 100), (2, 200)]);
+    assert_eq!(begins(3, 4, &[(1, 90)]), [(1, 90)]);
+    assert_eq!(begins(4, 6, &[(1, 90), (4, 300)]), [(1, 90), (4, 300)]);
+    assert_eq!(begins(5, 5, &[(1, 90), (4, 200)]), [(1, 90), (4, 300)], "its word came late");
+    let kept = state.timelines.kept(5, Lsn(900));
+    assert_eq!(kept, Some((4, Lsn(200))), "a member that is on it may lead");
+}
+
+/// The operator could not say any more that it was down, and a second primary on its timeline could lead.
+#[test]
+fn the_last_leader_is_known_however_often_no_member_followed() {
+    let decision = |winner: Option<&str>| Decision {
+        epoch: 1,
+        winner: winner.map(str::to_owned),
+        reason: String::new(),
+        verdicts: Vec::new(),
+        at: String::new(),
+    };
+    let member = Member { key: Some(NodeKey([7; 32])), ..Member::default() };
+    let decisions = ["n2", "n1"].map(|name| decision(Some(name))).into();
+    let members = [(1, member)].into();
+    let mut state = ClusterState { members, decisions, ..ClusterState::default() };
+    for index in 1..=2 * DECISIONS_MAX as u64 {
+        let command = Command::NobodyEligible { decision: decision(None) };
+        assert_eq!(state.apply(index, command), Outcome::Done);
+    }
+    assert_eq!(state.decisions.len(), DECISIONS_MAX);
+    let winners = state.decisions.iter().filter_map(|decision| decision.winner.as_deref());
+    assert_eq!(winners.collect::<Vec<_>>(), ["n1"]);
+}
+
+/// Spec: PR-13.
+#[test]
+fn only_so_many_timelines_are_kept_as_the_configuration_says() {
+    let config = Some(serde_json::json!({"max_timelines_history": 2}));
+    let mut state = ClusterState { config, ..ClusterState::default() };
+    let switch = |timeline: u32| Switch { timeline, at: Lsn(u64::from(timeline) * 100) };
+    for timeline in 1..=4 {
+        let row = HistoryRow {
+            timeline,
+            lsn: switch(timeline).at,
+            reason: String::new(),
+            timestamp: String::new(),
+            new_leader: String::from("n1"),
+        };
+        let way = (1..=timeline).map(switch).collect();
+        let added = Command::AddHistory { row, timeline: timeline + 1, way };
+        assert_eq!(state.apply(u64::from(timeline), added), Outcome::Done);
+    }
+    let kept: Vec<u32> = state.history.iter().map(|row| row.timeline).collect();
+    assert_eq!(kept, [3, 4]);
+}
+
+/// Rows of a way that was abandoned, and of a second switch from the same timeline, go.
+#[test]
+fn the_history_holds_the_way_to_the_newest_timeline_alone() {
+    let row = |timeline, lsn| HistoryRow { timeline, lsn: Lsn(lsn), ..row_of("x") };
+    let mut state =
+        ClusterState { history: vec![row(1, 100), row(2, 500)], ..ClusterState::default() };
+    let way = vec![Switch { timeline: 1, at: Lsn(100) }, Switch { timeline: 2, at: Lsn(400) }];
+    let add = |row, way| Command::AddHistory { row, timeline: 4, way };
+    assert_eq!(state.apply(1, add(row(2, 400), way.clone())), Outcome::Done);
+    assert_eq!(state.history, [row(1, 100), row(2, 400)]);
+    let other = vec![Switch { timeline: 1, at: Lsn(90) }, Switch { timeline: 2, at: Lsn(400) }];
+    assert_eq!(state.apply(2, add(row(2, 400), other)), Outcome::Done);
+    assert_eq!(state.history, [row(2, 400)], "timeline 1 was left elsewhere");
+    assert!(matches!(state.apply(3, add(row(2, 401), way.clone())), Outcome::Refused(_)));
+    assert!(matches!(state.apply(4, add(row(3, 400), way)), Outcome::Refused(_)));
+}
+
+fn row_of(reason: &str) -> HistoryRow {
+    serde_json::from_value(serde_json::json!(
+        {"timeline": 1, "lsn": Lsn(0), "reason": reason, "timestamp": "", "new_leader": ""}
+    ))
+    .expect("a row")
+}
+
+/// Spec: SD-6, SW-8.
+#[test]
+fn a_request_comes_into_force_when_its_leader_hands_over() {
+    let after = |request: Option<FailoverRequest>, hand_over_to: Option<&str>, carried_out| {
+        let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+        let mut state =
+            ClusterState { epoch: 4, lease, failover: request, ..ClusterState::default() };
+        let hand_over_to = hand_over_to.map(str::to_owned);
+        let reason = String::new();
+        let release =
+            Command::Release { epoch: 4, reason, shutdown: None, hand_over_to, carried_out };
+        assert_eq!(state.apply(9, release), Outcome::Done);
+        (state.failover.map(|request| request.candidate), state.failover_in_force)
+    };
+    let wants = |candidate: Option<&str>, at: Option<&str>| {
+        let (candidate, scheduled_at) = (candidate.map(str::to_owned), at.map(str::to_owned));
+        Some(FailoverRequest { leader: Some("a".into()), candidate, scheduled_at })
+    };
+    assert_eq!(after(wants(None, None), Some("b"), false), (Some(Some("b".into())), true));
+    assert_eq!(after(None, Some("b"), false), (None, false), "nobody asked");
+    assert_eq!(
+        after(wants(None, None), None, false),
+        (None, false),
+        "it stopped for another reason"
+    );
+    assert_eq!(after(wants(Some("b"), None), None, false), (Some(Some("b".into())), false));
+    assert_eq!(after(wants(None, Some("later")), None, false), (Some(None), false), "it waits");
+    assert_eq!(after(wants(Some("b"), Some("now")), None, true), (None, false), "carried out");
+}
+
+/// A member that lost its state directory comes back under another id, at the address that it had.
+#[test]
+fn a_name_belongs_to_one_member_or_to_its_later_self() {
+    let member = |name: &str, at: &str| Member {
+        name: name.into(),
+        raft_addr: at.into(),
+        ..Member::default()
+    };
+    let members = [(1, member("a", "one")), (2, member("b", "two"))].into();
+    let known = ClusterState { members, ..ClusterState::default() };
+    let says =
+        |id, name, at| known.clone().apply(9, Command::SetMember { id, member: member(name, at) });
+    assert_eq!(says(1, "a", "elsewhere"), Outcome::Done, "it moved");
+    assert_eq!(says(1, "b", "two"), Outcome::Done, "b is back");
+    assert!(matches!(says(1, "b", "one"), Outcome::Refused(_)));
+    assert!(matches!(says(3, "c", "three"), Outcome::Refused(_)), "no member");
+}
+
+/// At its address, too: while that one is down, the arbiter would remove it as the former self of this one.
+/// Spec: SEC-9.
+#[test]
+fn no_member_takes_the_name_of_another() {
+    let member = |name: &str, at: &str, key: u8| {
+        let (name, raft_addr, key) = (name.into(), at.into(), Some(NodeKey([key; 32])));
+        Member { name, raft_addr, key, ..Member::default() }
+    };
+    let back = (3, member("b", "two", 3));
+    let members = [(1, member("a", "one", 1)), (2, member("b", "two", 2)), back].into();
+    let known = ClusterState { members, ..ClusterState::default() };
+    let says = |id: RaftId, name: &str, at: &str| {
+        let command = Command::SetMember { id, member: member(name, at, id as u8) };
+        known.clone().apply_of(id, 9, command) == Outcome::Done
+    };
+    assert!(!says(1, "b", "two") && !says(1, "B", "two"));
+    assert!(says(3, "b", "two"), "it is back, and was let in so");
+    assert!(says(1, "c", "one") && says(1, "a", "two"));
+}
+
+/// Without one any node could take its place.
+#[test]
+fn a_key_is_replaced_and_never_forgotten() {
+    let key = |number: u8| Some(NodeKey([number; 32]));
+    let member = |key| Member { name: String::from("a"), key, ..Member::default() };
+    let members = [(1, member(key(1)))].into();
+    let mut state = ClusterState { members, ..ClusterState::default() };
+    let mut tells = |told| {
+        let command = Command::SetMember { id: 1, member: member(told) };
+        assert_eq!(state.apply(9, command), Outcome::Done);
+        state.members[&1].key
+    };
+    assert_eq!((tells(None), tells(key(2))), (key(1), key(2)));
+}
+
+#[test]
+fn only_the_request_that_is_meant_is_cleared() {
+    let request =
+        |leader: &str| FailoverRequest { leader: Some(leader.into()), ..Default::default() };
+    let clears = |expected| {
+        let mut state = ClusterState { failover: Some(request("a")), ..ClusterState::default() };
+        state.apply(9, Command::ClearFailover { expected })
+    };
+    assert_eq!((clears(None), clears(Some(request("a")))), (Outcome::Done, Outcome::Done));
+    assert!(matches!(clears(Some(request("b"))), Outcome::Refused(_)));
+}
+
+pub(super) fn granted(
+    state: &ClusterState,
+    epoch: u64,
+    holder: RaftId,
+    copy: u64,
+) -> Option<ClusterState> {
+    let decision =
+        serde_json::json!({"epoch": epoch, "winner": null, "reason": "", "verdicts": [], "at": ""});
+    let grant = Command::Grant {
+        epoch,
+        holder,
+        ttl_ms: 2000,
+        purpose: Purpose::Lead,
+        decision: serde_json::from_value(decision).expect("a decision"),
+        timeline: 5,
+        copy: Some(copy),
+        config_version: Some(8),
+    };
+    let mut state = state.clone();
+    (state.apply(9, grant) == Outcome::Done).then_some(state)
+}
+
+/// A cluster of a and b without a leader.
+pub(super) fn free() -> ClusterState {
+    let members = [(1, "a"), (2, "b")]
+        .map(|(id, name)| (id, Member { name: name.into(), ..Member::default() }));
+    ClusterState {
+        epoch: 4,
+        initialize: Initialize::Done { system_identifier: String::from("7") },
+        members: members.into(),
+        ..ClusterState::default()
+    }
+}
+
+#[test]
+fn an_order_to_hand_over_in_a_pause_is_not_forgotten() {
+    let hands_over = |handing_over, hand_over_to: Option<&str>| {
+        let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
+        let pause = Some(Pause { handing_over, ..Pause::default() });
+        let mut state = ClusterState { lease, pause, ..free() };
+        let release = Command::Release {
+            epoch: 4,
+            reason: String::new(),
+            shutdown: None,
+            hand_over_to: hand_over_to.map(str::to_owned),
+            carried_out: false,
+        };
+        assert_eq!(state.apply(9, release), Outcome::Done);
+        state.pause.is_some_and(|pause| pause.handing_over)
+    };
+    assert!(hands_over(true, Some("b")) && hands_over(true, None) && hands_over(false, Some("b")));
+    assert!(!hands_over(false, None));
+}
+
+#[test]
+fn each_failure_to_create_the_cluster_is_counted_and_another_may_try() {
+    let mut state = ClusterState::default();
+    for attempts in 1..=3 {
+        (state.epoch, state.lease) = (4, Some(Lease::new(1, 4, 6000, Purpose::Initialise)));
+        let (node, reason, at) = (String::from("a"), String::from("no room"), String::new());
+        let failed = Command::InitialiseFailed { epoch: 4, node, reason, at };
+        assert_eq!(state.apply(9, failed), Outcome::Done);
+        assert_eq!(state.initialize_failure.as_ref().map(|it| it.attempts), Some(attempts));
+        assert_eq!(state.lease, None);
+    }
+    let config = Command::SetConfig { value: Value::Null, expected: None };
+    assert!(matches!(state.apply(9, config), Outcome::Refused(_)), "there is no cluster");
+}
+
+/// Proposed again by a node that died before it had the answer.
+#[test]
+fn a_cluster_is_created_once() {
+    let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
+    let mut state = ClusterState { lease, ..free() };
+    let mut created = |epoch, system_identifier: &str| {
+        let (system_identifier, config) = (system_identifier.to_owned(), Value::Null);
+        state.apply(9, Command::Initialised { epoch, system_identifier, config }) == Outcome::Done
+    };
+    assert!(created(4, "7") && !created(4, "8") && !created(3, "7"));
+    assert_eq!(state.config, None, "nothing changes by that");
+}
+
+/// Two operators edit it at the same time: the second is told.
+#[test]
+fn a_configuration_replaces_only_the_one_that_was_read() {
+    let state = ClusterState { config: Some(Value::Null), config_version: 7, ..free() };
+    let sets = |expected| {
+        let command = Command::SetConfig { value: serde_json::json!({ "ttl": 9 }), expected };
+        state.clone().apply(9, command) == Outcome::Done
+    };
+    assert_eq!([None, Some(7), Some(6)].map(sets), [true, true, false]);
+}
+
+/// The grant of a leader that only follows reserves none. One that is begun twice is two timelines.
+#[test]
+fn a_reserved_timeline_stays_reserved() {
+    let reserved = |timeline| {
+        let state = ClusterState { timeline, ..free() };
+        granted(&state, 5, 1, 0).map(|state| state.timeline)
+    };
+    assert_eq!((reserved(8), reserved(4)), (Some(8), Some(5)));
+}

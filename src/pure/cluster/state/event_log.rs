@@ -1,0 +1,144 @@
+//! The events that the log remembers.
+use super::ClusterState;
+use super::command::Outcome;
+use super::events::Event;
+use crate::cluster::RaftId;
+
+/// Events that are kept.
+pub const EVENTS_MAX: usize = 300;
+
+impl ClusterState {
+    /// Notes an event, if every member can read it.
+    pub(crate) fn note_event(&mut self, event: Event) -> Outcome {
+        if let Err(why) = self.check_takes_events() {
+            return Outcome::refused(why);
+        }
+        self.events.push(event.into());
+        let excess = self.events.len().saturating_sub(EVENTS_MAX);
+        self.events.drain(..excess);
+        Outcome::Done
+    }
+
+    /// A member came or went by the entry that is being applied.
+    pub(crate) fn note_member(&mut self, what: String) {
+        self.note_event(Event { what, ..Event::default() });
+    }
+
+    /// The event of it has no time yet, and both get the same.
+    pub(crate) fn note_since(&mut self, id: RaftId) {
+        if self.check_takes_events().is_ok() {
+            self.member_since.insert(id, String::new());
+        }
+    }
+
+    /// The membership change follows: it has no place for the reason.
+    pub(crate) fn note_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
+        let Some(name) = self.name_of(id) else {
+            return Outcome::refused(format!("{id:016x} is no member"));
+        };
+        let what =
+            format!("{name} has not answered for {silent_s} s, and has no vote until it does");
+        self.note_event(Event { what, ..Event::default() })
+    }
+
+    /// An event waits for its time.
+    pub fn has_undated_events(&self) -> bool {
+        self.events.iter().any(|event| event.at.is_empty())
+    }
+
+    pub(crate) fn date_events(&mut self, at: &str) -> Outcome {
+        if at.is_empty() || !self.has_undated_events() {
+            return Outcome::refused("every event has its time");
+        }
+        for event in self.events.iter_mut().filter(|event| event.at.is_empty()) {
+            event.at = at.into();
+        }
+        for since in self.member_since.values_mut().filter(|since| since.is_empty()) {
+            *since = at.into();
+        }
+        Outcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::membership::node_key::NodeKey;
+    use crate::cluster::state::Member;
+    use crate::cluster::state::command::Command;
+    use crate::cluster::state::events::Operator;
+
+    fn member(name: &str, version: &str) -> Member {
+        Member { name: name.into(), version: version.into(), ..Member::default() }
+    }
+
+    /// One that has told its key.
+    fn known(name: &str) -> Member {
+        Member { key: Some(NodeKey([7; 32])), ..member(name, "0.2.0") }
+    }
+
+    fn noted(member: &str, what: &str) -> Command {
+        let operator = Some(Operator { member: member.into(), ..Operator::default() });
+        Command::NoteEvent { event: Event { at: "then".into(), what: what.into(), operator } }
+    }
+
+    /// Spec: CON-5, SEC-36.
+    #[test]
+    fn members_that_come_and_go_are_dated_by_one_entry() {
+        let mut state = ClusterState::default();
+        state.admit_member(1, known("a"));
+        state.admit_member(2, known("b"));
+        state.admit_member(2, known("b"));
+        state.forget_member(2);
+        let told = |state: &ClusterState| -> Vec<(String, String)> {
+            state.events.iter().map(|event| (event.at.clone(), event.what.clone())).collect()
+        };
+        let what = ["a is a member", "b is a member", "b is no longer a member"];
+        assert_eq!(told(&state), what.map(|what| (String::new(), what.into())));
+        assert!(matches!(state.date_events(""), Outcome::Refused(_)));
+        assert_eq!(state.apply(7, Command::DateEvents { at: "now".into() }), Outcome::Done);
+        assert_eq!(told(&state), what.map(|what| ("now".into(), what.into())));
+        assert!(matches!(state.date_events("later"), Outcome::Refused(_)));
+        state.admit_member(3, known("c"));
+        assert_eq!(state.date_events("later"), Outcome::Done);
+        let since: Vec<&String> = state.member_since.values().collect();
+        assert_eq!(since, ["now", "later"], "that of b is gone");
+        let at: Vec<String> = told(&state).into_iter().map(|(at, _)| at).collect();
+        assert_eq!(at, ["now", "now", "now", "later"], "each keeps its own");
+    }
+
+    /// A version of before stops at an entry or a state that it cannot read. An upgrade can be taken back until
+    /// the first key is told.
+    /// Spec: SEC-36, CON-21, CON-22.
+    #[test]
+    fn nothing_is_noted_while_a_member_could_not_read_it() {
+        let members = [(1, member("a", "0.2.0")), (2, member("b", "0.1.0"))].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert!(state.check_known(&noted("a", "x")).is_err());
+        state.admit_member(3, member("c", "0.2.0"));
+        assert!(state.events.is_empty());
+        assert_eq!(state.check_readable_by(&member("d", "0.1.0")), Ok(()));
+        state.members.insert(2, member("b", "0.2.0"));
+        assert!(state.check_known(&noted("a", "x")).is_err_and(|why| why.says("taken back")));
+        state.admit_member(4, member("d", "0.2.0"));
+        assert!(state.events.is_empty());
+        state.members.insert(1, known("a"));
+        assert_eq!(state.check_known(&noted("a", "x")), Ok(()));
+        assert_eq!(state.apply_of(1, 4, noted("a", "x")), Outcome::Done);
+        assert!(state.check_readable_by(&member("d", "0.1.0")).is_err());
+    }
+
+    /// Spec: SEC-36, SEC-9.
+    #[test]
+    fn a_member_notes_only_what_it_was_asked_itself() {
+        let members = [(1, known("a")), (2, known("b"))].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert!(matches!(state.apply_of(2, 4, noted("a", "x")), Outcome::Refused(_)));
+        let made_up = Command::NoteEvent { event: Event::default() };
+        assert!(matches!(state.apply_of(2, 5, made_up), Outcome::Refused(_)));
+        for number in 0..EVENTS_MAX + 3 {
+            assert_eq!(state.apply_of(2, 6, noted("b", &number.to_string())), Outcome::Done);
+        }
+        assert_eq!((state.events.len(), state.events[0].what.as_str()), (EVENTS_MAX, "3"));
+    }
+}

@@ -1,0 +1,262 @@
+//! The version of Surus since which each command exists. A member that reads an entry which it does not know
+//! stops; so none is proposed before every member knows it (CON-21, CON-22).
+use super::command::Command;
+use super::{ClusterState, Member};
+use crate::cluster::RaftId;
+use crate::problem::{Problem, problem};
+
+/// The three numbers of a version; what follows them does not count.
+type Version = [u32; 3];
+
+/// The version before all of these.
+const FIRST: Version = [0, 1, 0];
+/// The first version that reads the keys of members, and has one.
+const KEYS: Version = [0, 2, 0];
+/// The first version that reads join tokens, and members without a vote.
+const TOKENS: Version = [0, 2, 0];
+/// The first version that reads the phases of a change of leader.
+const PHASES: Version = [0, 2, 0];
+/// The first version that reads the events of a cluster, and its losses.
+const EVENTS: Version = [0, 2, 0];
+/// The first version that lets an operator replace a leader in a pause.
+const REPLACEMENTS: Version = [0, 2, 0];
+/// The first version that removes a member which still answers.
+const LIVE_REMOVALS: Version = [0, 2, 0];
+/// The first version that reads messages about the links between members.
+const PROBES: Version = [0, 3, 0];
+
+impl Command {
+    /// The first version that can read this command; `None`: all can. A new command names its version
+    /// here, and so does a known one with a new field that is set.
+    fn since(&self) -> Option<Version> {
+        match self {
+            Command::SetMember { member, .. } => member.key.map(|_| KEYS),
+            Command::NotePhases { .. } => Some(PHASES),
+            Command::ReplaceLeader { .. } => Some(REPLACEMENTS),
+            Command::NoteLoss { .. }
+            | Command::NoteDeadVoter { .. }
+            | Command::NoteEvent { .. }
+            | Command::DateEvents { .. } => Some(EVENTS),
+            Command::IssueToken { .. } | Command::RevokeToken { .. } | Command::SetVote { .. } => {
+                Some(TOKENS)
+            }
+            Command::RemoveMember { even_if_alive: true, .. } => Some(LIVE_REMOVALS),
+            Command::RemoveMember { .. }
+            | Command::KeepMember { .. }
+            | Command::Grant { .. }
+            | Command::LeaseOver { .. }
+            | Command::Release { .. }
+            | Command::Retime { .. }
+            | Command::EndPause { .. }
+            | Command::LeaderIsDown { .. }
+            | Command::Initialised { .. }
+            | Command::InitialiseFailed { .. }
+            | Command::NobodyEligible { .. }
+            | Command::SetConfig { .. }
+            | Command::PatchConfig { .. }
+            | Command::SetFailover { .. }
+            | Command::ClearFailover { .. }
+            | Command::SetSync { .. }
+            | Command::SetFailsafe { .. }
+            | Command::AddHistory { .. }
+            | Command::PromoteCluster { .. }
+            | Command::LeaveStandby { .. }
+            | Command::Demoted { .. } => None,
+        }
+    }
+}
+
+impl Member {
+    pub fn reads_keys(&self) -> bool {
+        version(&self.version) >= KEYS
+    }
+}
+
+impl ClusterState {
+    /// Returns true if this member's version reads messages about links.
+    pub(crate) fn answers_probes(&self, id: RaftId) -> bool {
+        self.members.get(&id).is_some_and(|member| version(&member.version) >= PROBES)
+    }
+
+    /// Checks that every member can read this command.
+    ///
+    /// # Errors
+    /// One would stop at it; the sentence names it.
+    pub fn check_known(&self, command: &Command) -> Result<(), Problem> {
+        // A member that cannot read the state itself has stopped already.
+        let Some(since) = command.since().filter(|since| self.since() < Some(*since)) else {
+            return Ok(());
+        };
+        match command {
+            // It ends the time in which an upgrade can be taken back, and its member waits for that.
+            Command::SetMember { .. } => self.check_since(since),
+            _ => self.check_takes(since),
+        }
+    }
+
+    /// Checks that members may tell their keys.
+    ///
+    /// # Errors
+    /// One could not read them; the sentence names it.
+    pub fn check_takes_keys(&self) -> Result<(), Problem> {
+        if self.has_keys() { Ok(()) } else { self.check_since(KEYS) }
+    }
+
+    /// Checks that events and losses may be kept in the state.
+    ///
+    /// # Errors
+    /// A member could not read it, or may still go back to a version that could not.
+    pub(crate) fn check_takes_events(&self) -> Result<(), Problem> {
+        self.check_takes(EVENTS)
+    }
+
+    /// Checks that no member needs a version of before: what is new counts from the first key on, so
+    /// that nothing else ends the time in which an upgrade can be taken back.
+    fn check_takes(&self, since: Version) -> Result<(), Problem> {
+        if self.since() >= Some(since) {
+            return Ok(());
+        }
+        self.check_since(since)?;
+        Err("an upgrade can still be taken back: this counts once members have told their keys"
+            .into())
+    }
+
+    /// A member has told its key: no version of before can read this state.
+    pub fn has_keys(&self) -> bool {
+        !self.revoked.is_empty() || self.members.values().any(|member| member.key.is_some())
+    }
+
+    /// The feature level of the cluster: the first version that can read this state.
+    pub fn feature_level(&self) -> String {
+        let [major, minor, patch] = self.since().unwrap_or(FIRST);
+        format!("{major}.{minor}.{patch}")
+    }
+
+    /// Checks that a node of this version can read this state, before it is let in.
+    ///
+    /// # Errors
+    /// It would stop at it.
+    pub fn check_readable_by(&self, member: &Member) -> Result<(), Problem> {
+        let since = self.since().filter(|since| version(&member.version) < *since);
+        let Some([major, minor, patch]) = since else { return Ok(()) };
+        Err(problem!(
+            "{} runs surus {}, and this cluster needs {major}.{minor}.{patch}: install the version that \
+             its members run",
+            member.name,
+            member.version
+        ))
+    }
+
+    /// The first version that can read this state; `None`: all can. A field that not every version
+    /// knows is written only when it is set, and names its version here.
+    fn since(&self) -> Option<Version> {
+        let phases = (!self.leader_changes.is_empty()).then_some(PHASES);
+        let events = [self.events.is_empty(), self.losses.is_empty(), self.member_since.is_empty()];
+        let events = events.contains(&false);
+        let events = events.then_some(EVENTS);
+        let joins = !(self.tokens.is_empty() && self.without_vote.is_empty());
+        let joins = joins.then_some(TOKENS);
+        let is_replaced = self.pause.as_ref().is_some_and(|pause| pause.leader_is_down.is_some());
+        let replaces = is_replaced.then_some(REPLACEMENTS);
+        let removes = (!self.removing_alive.is_empty()).then_some(LIVE_REMOVALS);
+        let keys = self.has_keys().then_some(KEYS);
+        keys.max(phases).max(events).max(joins).max(replaces).max(removes)
+    }
+
+    fn check_since(&self, since: Version) -> Result<(), Problem> {
+        let old = self.members.values().find(|member| version(&member.version) < since);
+        let Some(member) = old else { return Ok(()) };
+        let [major, minor, patch] = since;
+        Err(problem!(
+            "{} runs surus {}, and this needs {major}.{minor}.{patch} on every member: upgrade it, or \
+             remove it if it is lost",
+            member.name,
+            member.version
+        ))
+    }
+}
+
+fn version(text: &str) -> Version {
+    let mut numbers = text.split(['.', '-', '+']).map(|part| part.parse().unwrap_or(0));
+    std::array::from_fn(|_| numbers.next().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::failover::data_loss::Loss;
+    use crate::cluster::failover::phases::LeaderChange;
+    use crate::cluster::state::{Member, Pause};
+    use crate::postgres::wal::lsn::Lsn;
+    use crate::postgres::wal::timeline_history::Switch;
+
+    /// Spec: CON-21, CON-22.
+    #[test]
+    fn a_command_waits_until_every_member_can_read_it() {
+        let member = |name: &str, version: &str| Member {
+            name: name.into(),
+            version: version.into(),
+            ..Member::default()
+        };
+        let members = [(1, member("a", "0.10.0")), (2, member("b", "0.9.3-rc1"))].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert_eq!(state.check_since([0, 9, 3]), Ok(()));
+        let told = state.check_since([0, 10, 0]).expect_err("b does not know it");
+        assert!(told.says("b runs surus 0.9.3-rc1") && told.says("0.10.0 on every"), "{told}");
+        state.members.insert(2, member("b", "1.0.0"));
+        assert_eq!(state.check_since([0, 10, 0]), Ok(()));
+    }
+
+    /// Until the last node is upgraded nothing is written that it could not read; from then on none
+    /// of before is let in.
+    /// Spec: CON-21, SEC-17.
+    #[test]
+    fn keys_wait_for_the_last_member_and_then_keep_older_versions_out() {
+        let member =
+            |version: &str, key| Member { version: version.into(), key, ..Member::default() };
+        let key = Some(crate::cluster::membership::node_key::NodeKey([7; 32]));
+        let tells = Command::SetMember { id: 1, member: member("0.2.0", key) };
+        let members = [(1, member("0.2.0", None)), (2, member("0.1.0", None))].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert!(state.check_known(&tells).is_err() && state.check_takes_keys().is_err());
+        assert_eq!(state.check_readable_by(&member("0.1.0", None)), Ok(()));
+        state.members.insert(2, member("0.2.0", None));
+        assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
+        let times = Command::NotePhases { change: LeaderChange::default() };
+        assert!(state.check_known(&times).is_err(), "the upgrade can be taken back until then");
+        state.apply(1, tells.clone());
+        assert_eq!(state.check_known(&times), Ok(()));
+        let told = state.check_readable_by(&member("0.1.0", None)).expect_err("it cannot read it");
+        assert!(told.says("needs 0.2.0"), "{told}");
+        state.members.insert(2, member("0.1.0", None));
+        assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
+    }
+
+    /// Each of these is a field that versions of before do not know.
+    #[test]
+    fn a_state_with_anything_new_in_it_keeps_older_versions_out() {
+        let member = |version: &str| Member { version: version.into(), ..Member::default() };
+        let is_open = |bend: &dyn Fn(&mut ClusterState)| {
+            let mut state = ClusterState::default();
+            bend(&mut state);
+            assert_eq!(state.check_readable_by(&member("0.2.0")), Ok(()));
+            state.check_readable_by(&member("0.1.9")).is_ok()
+        };
+        assert!(is_open(&|_| {}));
+        assert!(!is_open(&|state| state.leader_changes.push(LeaderChange::default())));
+        assert!(!is_open(&|state| state.events.push(Default::default())));
+        assert!(!is_open(&|state| state.member_since.extend([(7, String::new())])));
+        let left = Switch { timeline: 1, at: Lsn(7) };
+        let loss = Loss { at: String::new(), left, bytes: 1, found: None };
+        assert!(!is_open(&|state| state.losses.push(loss.clone())));
+        assert!(!is_open(&|state| state.without_vote.extend([7])));
+        assert!(!is_open(&|state| state.removing_alive.extend([7])));
+        let replaces = Some(Pause { leader_is_down: Some(4), ..Pause::default() });
+        assert!(is_open(&|state| state.pause = Some(Pause::default())));
+        assert!(!is_open(&|state| state.pause = replaces.clone()));
+        let key = crate::cluster::membership::node_key::NodeKey([7; 32]);
+        assert!(!is_open(&|state| state.revoked.push(key)));
+        let versions = ["0.2.0", "0.10.0", "1.0.0", "0.1.9", ""].map(|v| member(v).reads_keys());
+        assert_eq!(versions, [true, true, true, false, false]);
+    }
+}

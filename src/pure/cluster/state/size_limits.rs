@@ -1,0 +1,159 @@
+//! Bounds of what operators and members put into the replicated state: a new member gets all of it in one message, a
+//! snapshot of 8 MiB at most. The lists in it are bounded where they grow.
+//!
+//! They are checked before a command is proposed, and not when it is applied: an older member would apply it.
+use serde::Serialize;
+use serde_json::Value;
+
+use super::command::Command;
+use super::config_patch::merge;
+use super::{ClusterState, MEMBERS_MAX, Member};
+use crate::problem::{Problem, problem};
+
+/// Longest dynamic configuration, in bytes of JSON. A `standby_cluster` in it is in the state twice.
+const CONFIG_BYTES_MAX: usize = 1 << 20;
+
+/// Longest descriptions of all members together, in bytes of JSON.
+const MEMBERS_BYTES_MAX: usize = 1 << 20;
+
+impl ClusterState {
+    /// Checks that this command leaves the configuration short enough, or makes it shorter.
+    ///
+    /// # Errors
+    /// It does not; a sentence for the operator.
+    pub fn check_size(&self, command: &Command) -> Result<(), Problem> {
+        let mut name = "the dynamic configuration";
+        let next = match command {
+            Command::Initialised { config, .. } => {
+                name = "the dynamic configuration in bootstrap.dcs";
+                bytes(config)
+            }
+            Command::SetConfig { value, .. } => bytes(value),
+            Command::PatchConfig { patch } => {
+                let mut config = self.config.clone().unwrap_or(Value::Null);
+                merge(&mut config, patch);
+                bytes(&config)
+            }
+            _ => return Ok(()),
+        };
+        if next <= CONFIG_BYTES_MAX || next < bytes(&self.config) {
+            return Ok(());
+        }
+        Err(problem!(
+            "{name} would have {next} bytes, and {CONFIG_BYTES_MAX} are the limit, as each new \
+             member gets it whole: shorten it; nothing was changed"
+        ))
+    }
+
+    /// Checks that there is room for one more member.
+    ///
+    /// # Errors
+    /// There is none; a sentence for the node that asks to join.
+    pub fn check_room_for(&self, member: &Member) -> Result<(), Problem> {
+        if self.members.len() >= MEMBERS_MAX {
+            return Err(problem!(
+                "{} would be one member too many, as {MEMBERS_MAX} are the limit: remove those that are gone \
+                 (`surus ctl members remove`)",
+                member.name
+            ));
+        }
+        if bytes(&self.members) + bytes(member) <= MEMBERS_BYTES_MAX {
+            return Ok(());
+        }
+        Err(problem!(
+            "with {} the members would describe themselves in more than {MEMBERS_BYTES_MAX} bytes: remove those that \
+             are gone (`surus ctl members remove`)",
+            member.name
+        ))
+    }
+}
+
+fn bytes(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |text| text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::state::event_log::EVENTS_MAX;
+    use crate::cluster::state::events::Event;
+    use crate::cluster::state::{DECISIONS_MAX, Decision, HistoryRow, Standby, Verdict};
+    use crate::config::HISTORY_MAX;
+    use crate::postgres::wal::lsn::Lsn;
+    use crate::postgres::wal::timeline_history::Switch;
+
+    fn state(config: Value) -> ClusterState {
+        ClusterState { config: Some(config), ..ClusterState::default() }
+    }
+
+    #[test]
+    fn a_configuration_that_fits_into_no_snapshot_is_refused() {
+        let half = "x".repeat(CONFIG_BYTES_MAX / 2);
+        let patch = |key: &str| Command::PatchConfig { patch: json!({key: &half}) };
+        let set = |value| Command::SetConfig { value, expected: None };
+        let small = state(json!({"ttl": 30}));
+        assert_eq!(small.check_size(&patch("a")), Ok(()));
+        let full = state(json!({"a": &half}));
+        assert_eq!(full.check_size(&patch("a")), Ok(()), "the same once more");
+        let told = full.check_size(&patch("b")).expect_err("it is too long");
+        assert!(told.says("and 1048576 are the limit"), "{told}");
+        assert!(small.check_size(&set(json!([&half, &half]))).is_err());
+        let over = state(json!([&half, &half, &half]));
+        assert_eq!(over.check_size(&set(json!([&half, &half]))), Ok(()), "it was longer");
+        let (system_identifier, config) = (String::from("7"), json!([&half, &half]));
+        let created = Command::Initialised { epoch: 1, system_identifier, config };
+        let told = ClusterState::default().check_size(&created).expect_err("it is too long");
+        assert!(told.says("in bootstrap.dcs would have"), "{told}");
+    }
+
+    #[test]
+    fn members_join_while_there_is_room() {
+        let member = |bytes| Member { name: "x".repeat(bytes), ..Member::default() };
+        let members = [(1, member(MEMBERS_BYTES_MAX / 2))].into();
+        let state = ClusterState { members, ..ClusterState::default() };
+        assert_eq!(state.check_room_for(&member(9)), Ok(()));
+        assert!(state.check_room_for(&member(MEMBERS_BYTES_MAX / 2)).is_err());
+    }
+
+    /// All that grows by itself at its longest, with long texts, beside all that is put in. Absent on purpose: a
+    /// synchronous set of very many members, which the verdict on each member outside of it names in full.
+    #[test]
+    fn the_fullest_state_fits_into_one_message() {
+        let text = |bytes: usize| "x".repeat(bytes);
+        let row = HistoryRow {
+            timeline: u32::MAX,
+            lsn: Lsn(u64::MAX),
+            reason: text(80),
+            timestamp: text(35),
+            new_leader: text(63),
+        };
+        let config = json!({"standby_cluster": text(CONFIG_BYTES_MAX)});
+        let section = config["standby_cluster"].clone();
+        let member = Member { name: text(MEMBERS_BYTES_MAX), ..Member::default() };
+        let event = Event { at: text(35), what: text(1_500), operator: None };
+        let verdict =
+            Verdict { member: text(63), outcome: text(8), rule: text(80), inputs: text(80) };
+        let decision = Decision {
+            epoch: u64::MAX,
+            winner: Some(text(63)),
+            reason: text(250),
+            verdicts: vec![verdict; MEMBERS_MAX],
+            at: text(35),
+        };
+        let mut state = ClusterState {
+            members: [(u64::MAX, member)].into(),
+            history: vec![row; HISTORY_MAX],
+            events: vec![event.into(); EVENTS_MAX],
+            decisions: vec![decision; DECISIONS_MAX],
+            standby: Some(Standby { section, ..Standby::default() }),
+            ..state(config)
+        };
+        let way: Vec<Switch> =
+            (0..20_000).map(|at| Switch { timeline: u32::MAX - at, at: Lsn(u64::MAX) }).collect();
+        state.timelines.note(u32::MAX, &way);
+        let length = bytes(&state);
+        assert!((6 << 20..8 << 20).contains(&length), "{length}");
+    }
+}

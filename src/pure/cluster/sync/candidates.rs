@@ -1,0 +1,268 @@
+//! The members that could be synchronous, in the order in which they are preferred.
+use std::cmp::Reverse;
+
+use crate::cluster::facts::sql::{SqlFacts, Walsender};
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::failover::eligibility::is_promotable;
+use crate::config::Dynamic;
+use crate::postgres::state::PgState;
+
+/// The members that could be synchronous now, each with the word whether it may lead: running,
+/// streaming, not tagged away, the only server of their name. Members that could be promoted come
+/// first, then the highest `sync_priority`, then current synchronous standbys, then the smallest
+/// lag.
+pub(super) fn able(
+    leader: &str,
+    dynamic: &Dynamic,
+    sql: &SqlFacts,
+    members: &[&Facts],
+) -> Vec<(bool, String)> {
+    let stays = |f: &&&Facts| !f.leaving && f.phase != Phase::Restarting;
+    let runs = |f: &&&Facts| f.name != leader && f.state == PgState::Running && stays(f);
+    let streaming: Vec<(&Facts, &Walsender)> = members
+        .iter()
+        .filter(runs)
+        .filter(|f| !f.tags.nosync() && !sql.has_namesake(&f.name))
+        .filter_map(|f| Some((*f, sender_of(&f.name, sql)?)))
+        .collect();
+    let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
+    let answered = |sender: &Walsender| sender.answered_lsn(&sql.synchronous_commit);
+    let (sure, mut unsure): (Vec<_>, Vec<_>) =
+        streaming.iter().filter(direct).partition(|(f, _)| says_it_streams(f));
+    // The row of a rebooted host can belong to its connection from before the reboot, which
+    // confirms nothing. Commits must not start to wait for such a row.
+    unsure.retain(|(_, sender)| is_synchronous(sender) || sender.flush_lsn >= sql.flush_lsn);
+    // Its facts may be a second old: one that has just come back is waited for at once where no other is there.
+    let able = if sure.is_empty() { unsure } else { sure };
+    // One standby alone is compared with the leader itself.
+    let best = match able.as_slice() {
+        [_] => sql.flush_lsn,
+        _ => able.iter().map(|(_, sender)| answered(sender)).max().unwrap_or_default(),
+    };
+    let limit = u64::try_from(dynamic.maximum_lag_on_syncnode).ok().filter(|limit| *limit > 0);
+    let mut able: Vec<_> = able
+        .into_iter()
+        .filter_map(|(f, sender)| {
+            let lag = best.since(answered(sender));
+            let priority = Reverse(f.tags.sync_priority());
+            let not_yet = !is_synchronous(sender);
+            let order = (!is_promotable(f), priority, not_yet, lag, f.name.clone());
+            limit.is_none_or(|limit| lag <= limit).then_some(order)
+        })
+        .collect();
+    able.sort();
+    able.into_iter().map(|(never_leads, _, _, _, name)| (!never_leads, name)).collect()
+}
+
+fn is_synchronous(sender: &Walsender) -> bool {
+    ["sync", "quorum"].contains(&sender.sync_state.as_str())
+}
+
+/// The leader's stream to this member.
+fn sender_of<'a>(name: &str, sql: &'a SqlFacts) -> Option<&'a Walsender> {
+    sql.replication
+        .iter()
+        .find(|w| w.application_name.eq_ignore_ascii_case(name) && w.state == "streaming")
+}
+
+/// False for a standby that follows the archive, or nothing, by its latest facts: unless it has just come back, the
+/// leader streams under its name to another server, which a clone of its machine is, for example.
+pub(super) fn says_it_streams(facts: &Facts) -> bool {
+    let streams = |sql: &SqlFacts| sql.replication_state.as_deref() == Some("streaming");
+    facts.sql.as_ref().is_none_or(|sql| !sql.in_recovery || streams(sql))
+}
+
+/// True for a standby that is to stream from another one which streams from the leader now, by the
+/// tag `replicatefrom` or over others that have it (QC-2).
+fn has_an_upstream(facts: &Facts, streaming: &[(&Facts, &Walsender)], members: &[&Facts]) -> bool {
+    let mut next = facts.tags.replicatefrom();
+    for _ in members {
+        let Some(name) = next else { return false };
+        if name != facts.name && streaming.iter().any(|(other, _)| other.name == name) {
+            return true;
+        }
+        let upstream = members.iter().find(|other| other.name == name);
+        next = upstream.and_then(|other| other.tags.replicatefrom());
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::wal::lsn::Lsn;
+
+    fn member(name: &str) -> Facts {
+        Facts { name: name.to_owned(), state: PgState::Running, ..Facts::default() }
+    }
+
+    /// Spec: QC-1, QC-6.
+    #[test]
+    fn only_who_runs_streams_and_stays_is_synchronous() {
+        let streams = |state: &str| Walsender {
+            application_name: String::from("B"),
+            state: state.to_owned(),
+            flush_lsn: Lsn(9),
+            ..Walsender::default()
+        };
+        let found = |state: &str, b: &Facts| {
+            let sql = SqlFacts { replication: vec![streams(state)], ..SqlFacts::default() };
+            able("a", &Dynamic::default(), &sql, &[b]).len()
+        };
+        assert_eq!(found("streaming", &member("b")), 1, "in any case of its name");
+        assert_eq!(found("catchup", &member("b")), 0);
+        assert_eq!(found("streaming", &Facts { state: PgState::Starting, ..member("b") }), 0);
+        assert_eq!(found("streaming", &Facts { leaving: true, ..member("b") }), 0, "it stops");
+        let phase = Phase::Restarting;
+        assert_eq!(found("streaming", &Facts { phase, ..member("b") }), 0, "it restarts");
+        assert_eq!(found("streaming", &member("c")), 0, "nobody knows it");
+    }
+
+    /// Commits waited for the one or the other, and the member led without them. Promise P2. Source:
+    /// patroni/patroni#3548, canonical/postgresql-operator#1665.
+    #[test]
+    fn a_member_with_a_namesake_in_another_cluster_is_not_synchronous() {
+        let streams = |name: &str, address: &str, state: &str| Walsender {
+            application_name: name.to_owned(),
+            client_addr: Some(address.to_owned()),
+            state: state.to_owned(),
+            ..Walsender::default()
+        };
+        let able_beside = |other: Walsender| {
+            let replication = vec![other, streams("b", "10.0.0.2", "streaming")];
+            let sql = SqlFacts { replication, ..SqlFacts::default() };
+            able("a", &Dynamic::default(), &sql, &[&member("b")]).len()
+        };
+        assert_eq!(able_beside(streams("B", "10.1.0.2", "streaming")), 0);
+        assert_eq!(able_beside(streams("b", "10.0.0.2", "streaming")), 1, "its stream of before");
+        assert_eq!(able_beside(streams("b", "10.1.0.2", "backup")), 1, "no commit waits for it");
+        assert_eq!(able_beside(streams("s/b", "10.1.0.2", "streaming")), 1);
+    }
+
+    /// A clone of its machine may have taken its slot, and confirm commits in its place.
+    #[test]
+    fn a_member_that_says_that_it_does_not_stream_comes_after_all_others() {
+        let streams = |name: &str| Walsender {
+            application_name: name.to_owned(),
+            state: String::from("streaming"),
+            ..Walsender::default()
+        };
+        let replication = vec![streams("b"), streams("c")];
+        let sql = SqlFacts { replication, ..SqlFacts::default() };
+        let says = |name: &str, state: Option<&str>| {
+            let replication_state = state.map(str::to_owned);
+            let own = SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() };
+            Facts { sql: Some(own), ..member(name) }
+        };
+        let able_beside = |b: Option<&str>, c: Option<&str>| -> Vec<String> {
+            let (b, c) = (says("b", b), says("c", c));
+            let able = able("a", &Dynamic::default(), &sql, &[&b, &c]);
+            able.into_iter().map(|(_, name)| name).collect()
+        };
+        let (streaming, archive) = (Some("streaming"), Some("in archive recovery"));
+        assert_eq!(able_beside(streaming, streaming), ["b", "c"]);
+        assert_eq!(able_beside(archive, streaming), ["c"]);
+        assert_eq!(able_beside(None, archive), ["b", "c"], "they may have come back a moment ago");
+    }
+
+    /// Spec: QC-2, QC-3, QC-4.
+    #[test]
+    fn who_cascades_or_does_not_answer_commits_is_not_synchronous() {
+        let streams = |name: &str, flushed: u64, replayed: u64| Walsender {
+            application_name: name.to_owned(),
+            state: String::from("streaming"),
+            flush_lsn: Lsn(flushed),
+            replay_lsn: Lsn(replayed),
+            ..Walsender::default()
+        };
+        let sql = |commit: &str, replication| SqlFacts {
+            flush_lsn: Lsn(1_000),
+            synchronous_commit: commit.to_owned(),
+            replication,
+            ..SqlFacts::default()
+        };
+        let limited = Dynamic { maximum_lag_on_syncnode: 100, ..Dynamic::default() };
+        let (b, c) = (member("b"), member("c"));
+        let names = |sql: &SqlFacts, members: &[&Facts]| -> Vec<String> {
+            able("a", &limited, sql, members).into_iter().map(|(_, name)| name).collect()
+        };
+        let hangs = || vec![streams("b", 1_000, 10), streams("c", 990, 990)];
+        assert_eq!(names(&sql("on", hangs()), &[&b, &c]), ["b", "c"]);
+        assert_eq!(names(&sql("remote_apply", hangs()), &[&b, &c]), ["c"], "b replays nothing");
+        let mut settled = hangs();
+        settled[1].sync_state = String::from("sync");
+        assert_eq!(names(&sql("on", settled), &[&b, &c]), ["c", "b"], "commits wait for c already");
+        let alone = |at| sql("on", vec![streams("b", at, at)]);
+        assert_eq!(names(&alone(900), &[&b]), ["b"]);
+        assert_eq!(names(&alone(899), &[&b]), [""; 0], "it lags behind the leader");
+        let behind = |tag: &str| Facts {
+            tags: (&serde_json::json!({ "replicatefrom": tag })).into(),
+            ..member("b")
+        };
+        let both = || sql("on", vec![streams("b", 1_000, 1_000), streams("c", 1_000, 1_000)]);
+        assert_eq!(names(&both(), &[&behind("c"), &c]), ["c"], "soon it streams from c");
+        assert_eq!(names(&both(), &[&behind("a"), &c]), ["b", "c"]);
+        let without_c = sql("on", vec![streams("b", 1_000, 1_000)]);
+        assert_eq!(names(&without_c, &[&behind("c"), &c]), ["b"], "c does not stream");
+        let c = Facts { name: String::from("c"), ..behind("d") };
+        let with_d = sql("on", vec![streams("b", 1_000, 1_000), streams("d", 1_000, 1_000)]);
+        let found = names(&with_d, &[&behind("c"), &c, &member("d")]);
+        assert_eq!(found, ["d"], "b is to stream from c, and c from d");
+    }
+
+    #[test]
+    fn member_that_cannot_be_promoted_ranks_last() {
+        let row = |name: &str, sync_state: &str| Walsender {
+            application_name: name.to_owned(),
+            state: String::from("streaming"),
+            sync_state: sync_state.to_owned(),
+            ..Walsender::default()
+        };
+        let replication = vec![row("b", "sync"), row("c", "async")];
+        let sql = SqlFacts { replication, ..SqlFacts::default() };
+        let tagged = |tags: serde_json::Value| Facts { tags: (&tags).into(), ..member("b") };
+        for b in [
+            tagged(serde_json::json!({"nofailover": true, "sync_priority": 9})),
+            tagged(serde_json::json!({"failover_priority": 0})),
+            Facts { watchdog_failed: true, ..member("b") },
+            Facts { disk_hangs: true, ..member("b") },
+            Facts { postmaster_hangs: true, ..member("b") },
+            Facts { pre_promote_failed: Some(String::new()), ..member("b") },
+            Facts { lacks_quorum: true, ..member("b") },
+            Facts { phase: Phase::Rebuilding, ..member("b") },
+        ] {
+            let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
+            assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");
+        }
+    }
+
+    #[test]
+    fn rebooted_member_with_stale_walsender_is_not_chosen() {
+        let stale = Walsender {
+            application_name: String::from("b"),
+            state: String::from("streaming"),
+            flush_lsn: Lsn(5),
+            ..Walsender::default()
+        };
+        let sql = SqlFacts { flush_lsn: Lsn(9), replication: vec![stale], ..SqlFacts::default() };
+        let own = SqlFacts { in_recovery: true, ..SqlFacts::default() };
+        let b = Facts { sql: Some(own), ..member("b") };
+        assert!(able("a", &Dynamic::default(), &sql, &[&b]).is_empty());
+    }
+
+    #[test]
+    fn without_a_limit_a_standby_may_lag() {
+        let b = Walsender {
+            application_name: String::from("b"),
+            state: String::from("streaming"),
+            flush_lsn: Lsn(1),
+            ..Walsender::default()
+        };
+        let sql = SqlFacts { flush_lsn: Lsn(1_000), replication: vec![b], ..SqlFacts::default() };
+        let found = |maximum_lag_on_syncnode| {
+            let dynamic = Dynamic { maximum_lag_on_syncnode, ..Dynamic::default() };
+            able("a", &dynamic, &sql, &[&member("b")]).len()
+        };
+        assert_eq!([found(-1), found(0), found(1), found(999)], [1, 1, 0, 1]);
+    }
+}

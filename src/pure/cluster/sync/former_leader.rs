@@ -1,0 +1,173 @@
+//! The former leader as the only synchronous standby of the next one, in strict mode.
+//!
+//! After a failover to the last synchronous standby no commit is acknowledged until a standby is
+//! there. The former leader holds everything that was acknowledged before. If the new one has
+//! acknowledged nothing yet, and from now on nothing without the former one, both hold everything:
+//! should the new leader be lost as well, the former one may lead again.
+//!
+//! Invariant: the log counts on the very copy that led, and only where PostgreSQL was seen to have
+//! acknowledged nothing before it waited for that name, on the only timeline that the new leader has
+//! begun.
+use std::collections::BTreeSet;
+
+use super::{Look, SyncStep};
+use crate::cluster::state::CopyId;
+
+/// The next step where no standby is able: commits wait for the former leader, then the log counts
+/// on it. `None`: the leader has named its standbys already, or may have led before, or the former
+/// leader is no member, no synchronous one, or has another copy by now. `setting` writes names as the
+/// mode wants them.
+pub(super) fn next_step(
+    look: &Look,
+    setting: impl Fn(&BTreeSet<String>) -> String,
+) -> Option<SyncStep> {
+    let (name, copy) = former_leader(look)?;
+    let names = BTreeSet::from([name.clone()]);
+    let setting = setting(&names);
+    if look.sql.synchronous_standby_names != setting {
+        return Some(SyncStep::Apply(setting));
+    }
+    if !look.sql.names_from_the_start {
+        // The new leader alone holds what it has acknowledged.
+        return look.publish(&BTreeSet::new(), 0);
+    }
+    let mut sync = look.set_of(&names, 0);
+    sync.copies.insert(name, copy);
+    Some(SyncStep::Publish(Some(sync)))
+}
+
+fn former_leader(look: &Look) -> Option<(String, CopyId)> {
+    let logged = look.logged()?;
+    // It may have lost the lease before it named its standbys, and was granted it again. What it
+    // acknowledged on the timeline of its first grant was not looked at.
+    let is_first = look.sql.timeline == logged.timeline;
+    // Of several grants in a row that came to nothing, none says for certain who led last.
+    let before = logged.before.as_deref().filter(|set| is_first && set.before.is_none())?;
+    let copy = before.copies.get(&before.leader)?;
+    let (id, member) = look.cluster.member_named(&before.leader)?;
+    let is_another = before.leader != look.leader;
+    let stays = is_another && !look.cluster.removing.contains_key(&id) && !member.tags.nosync();
+    let is_same = look.copies.get(&before.leader) == Some(copy);
+    (stays && is_same).then(|| (before.leader.clone(), *copy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::{ClusterState, Member, Sync};
+    use crate::cluster::sync::tests::{LEADER, copy_of, member, with_standbys};
+    use crate::cluster::sync::{STRICT_PLACEHOLDER, next_step};
+    use crate::config::{Dynamic, SynchronousMode};
+
+    /// b led with a as its synchronous standby; now a leads, and no standby is there.
+    fn taken_over(b: serde_json::Value) -> ClusterState {
+        let copies = [("b".to_owned(), copy_of("b")), (LEADER.to_owned(), copy_of(LEADER))].into();
+        let sync_standby = vec![LEADER.to_owned()];
+        let before = Sync { leader: "b".into(), sync_standby, copies, ..Sync::default() };
+        let member = Member { name: "b".into(), tags: (&b).into(), ..Member::default() };
+        let sync = Some(before.granted(LEADER.into(), Some(copy_of(LEADER)), 2));
+        ClusterState { members: [(2, member)].into(), sync, ..ClusterState::default() }
+    }
+
+    fn step(
+        cluster: &ClusterState,
+        mode: SynchronousMode,
+        names: &str,
+        first: bool,
+        b: &Facts,
+    ) -> Option<SyncStep> {
+        let sql = SqlFacts {
+            timeline: 2,
+            synchronous_standby_names: names.into(),
+            names_from_the_start: first,
+            ..SqlFacts::default()
+        };
+        let dynamic =
+            Dynamic { synchronous_mode: mode, synchronous_mode_strict: true, ..Dynamic::default() };
+        let a = member(LEADER, sql.clone());
+        next_step((LEADER, copy_of(LEADER)), cluster, &dynamic, &sql, &[&a, b])
+    }
+
+    fn named(step: Option<SyncStep>) -> Vec<String> {
+        match step {
+            Some(SyncStep::Publish(Some(sync))) if sync.before.is_none() => {
+                assert_eq!(sync.copies.len(), 1 + sync.sync_standby.len(), "{sync:?}");
+                sync.sync_standby
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Spec: QC-14, QC-20, QC-22.
+    #[test]
+    fn a_new_leader_without_a_standby_waits_for_the_former_one() {
+        let (cluster, b) = (taken_over(serde_json::json!({})), member("b", SqlFacts::default()));
+        for (mode, names, placeholder) in [
+            (SynchronousMode::On, "b", STRICT_PLACEHOLDER.to_owned()),
+            (SynchronousMode::Quorum, "ANY 1 (b)", format!("ANY 1 ({STRICT_PLACEHOLDER})")),
+        ] {
+            let found = step(&cluster, mode, STRICT_PLACEHOLDER, false, &b);
+            assert_eq!(found, Some(SyncStep::Apply(names.into())));
+            assert_eq!(named(step(&cluster, mode, names, true, &b)), ["b"]);
+            let none: [&str; 0] = [];
+            assert_eq!(
+                named(step(&cluster, mode, names, false, &b)),
+                none,
+                "it acknowledged something"
+            );
+
+            // The log counts on it: so it stays, and commits wait.
+            let Some(SyncStep::Publish(sync)) = step(&cluster, mode, names, true, &b) else {
+                panic!()
+            };
+            let counted = ClusterState { sync, ..cluster.clone() };
+            assert_eq!(step(&counted, mode, names, true, &b), None);
+            let Some(SyncStep::Publish(sync)) = step(&cluster, mode, names, false, &b) else {
+                panic!()
+            };
+            let alone = ClusterState { sync, ..cluster.clone() };
+            let found = step(&alone, mode, names, false, &b);
+            assert_eq!(found, Some(SyncStep::Apply(placeholder)), "any standby will do");
+        }
+    }
+
+    /// It was cut off before it had named its standbys: the former leader lacks what it acknowledged
+    /// on timeline 1, and could have led without that. Promise P2.
+    #[test]
+    fn a_leader_that_is_granted_the_lease_again_stays_alone() {
+        let mut cluster = taken_over(serde_json::json!({}));
+        let b = member("b", SqlFacts::default());
+        cluster.sync.iter_mut().for_each(|sync| sync.timeline = 1);
+        let found = step(&cluster, SynchronousMode::On, STRICT_PLACEHOLDER, true, &b);
+        assert_eq!(named(found), [""; 0]);
+        let any = format!("ANY 1 ({STRICT_PLACEHOLDER})");
+        assert_eq!(step(&cluster, SynchronousMode::Quorum, &any, true, &b), None);
+
+        let own = with_standbys(&["b"]).sync.expect("there is one");
+        cluster.sync = Some(own.granted(LEADER.into(), Some(copy_of(LEADER)), 2));
+        cluster.members = [(1, Member { name: LEADER.into(), ..Member::default() })].into();
+        let found = step(&cluster, SynchronousMode::On, STRICT_PLACEHOLDER, true, &b);
+        assert_eq!(named(found), [""; 0], "it is the former leader itself");
+    }
+
+    #[test]
+    fn who_is_not_what_led_or_shall_not_be_synchronous_is_not_waited_for() {
+        let waits = |cluster: &ClusterState, b: &Facts| {
+            let found = step(cluster, SynchronousMode::On, STRICT_PLACEHOLDER, false, b);
+            found == Some(SyncStep::Apply("b".into()))
+        };
+        let b = member("b", SqlFacts::default());
+        assert!(waits(&taken_over(serde_json::json!({})), &b));
+        assert!(!waits(&taken_over(serde_json::json!({"nosync": true})), &b));
+        let cluster = taken_over(serde_json::json!({}));
+        assert!(!waits(&cluster, &Facts { copy: 8, ..b.clone() }), "another copy lies there");
+        let removing = [(2, "b".to_owned())].into();
+        assert!(!waits(&ClusterState { removing, ..cluster.clone() }, &b));
+        assert!(!waits(&ClusterState { members: [].into(), ..cluster.clone() }, &b));
+        let granted = |sync: Sync, name: &str| sync.granted(name.into(), Some(copy_of(name)), 2);
+        let sync = cluster.sync.clone().map(|sync| granted(granted(sync, "b"), LEADER));
+        assert!(!waits(&ClusterState { sync, ..cluster }, &b), "who led last is not certain");
+    }
+}

@@ -1,0 +1,74 @@
+//! Synchronous standbys that the leader's daemon has not heard of yet.
+//!
+//! A daemon that has just come back hears the members one after the other, and may lead before it has heard all.
+//! PostgreSQL has waited for its standbys all the while: what the log says of one holds until that one says otherwise.
+//! If a standby stays silent for `ttl`, the situation replaces this substitute with an expired
+//! report.
+use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::state::{ClusterState, Sync};
+use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
+
+/// The standbys of this leader that the log counts on and that are not among those `heard`, as the log knows them.
+pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
+    let Some(sync) = cluster.sync.as_ref().filter(|sync| sync.leader == leader) else {
+        return Vec::new();
+    };
+    let is_silent = |name: &&String| heard.iter().all(|facts| facts.name != **name);
+    let silent = sync.sync_standby.iter().filter(is_silent);
+    silent.filter_map(|name| as_logged(name, sync, cluster)).collect()
+}
+
+/// `None`: it is no member any more.
+fn as_logged(name: &str, sync: &Sync, cluster: &ClusterState) -> Option<Facts> {
+    let (raft_id, member) = cluster.member_named(name)?;
+    let data = DataDirectory::Present {
+        system_identifier: cluster.system_identifier()?.to_owned(),
+        timeline: 0,
+        lsn: Lsn(0),
+        was_primary: false,
+        clean: false,
+    };
+    Some(Facts {
+        raft_id,
+        name: name.to_owned(),
+        has_postgres: true,
+        state: PgState::Running,
+        data,
+        copy: sync.copies.get(name).copied().unwrap_or_default(),
+        tags: member.tags.clone(),
+        leaving: member.left,
+        ..Facts::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::Member;
+    use crate::cluster::sync::next_step;
+    use crate::cluster::sync::tests::{
+        LEADER, copy_of, dynamic, leading, member, published, with_standbys,
+    };
+    use crate::config::{Dynamic, SynchronousMode};
+
+    /// Until it was heard commits waited for another one, or for none, and the log counted on none: had the leader died
+    /// then, no member could have led.
+    #[test]
+    fn a_standby_that_is_not_heard_yet_stays_synchronous() {
+        let b = Member { name: "b".into(), ..Member::default() };
+        let cluster = ClusterState { members: [(2, b)].into(), ..with_standbys(&["b"]) };
+        for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {
+            let next = |sql: SqlFacts, synchronous_mode_strict| {
+                let dynamic = Dynamic { synchronous_mode_strict, ..dynamic(mode) };
+                let a = member(LEADER, sql.clone());
+                next_step((LEADER, copy_of(LEADER)), &cluster, &dynamic, &sql, &[&a])
+            };
+            let streams = || leading(names);
+            assert_eq!((next(streams(), false), next(streams(), true)), (None, None), "{names}");
+            let away = || SqlFacts { replication: Vec::new(), ..leading(names) };
+            assert_eq!((next(away(), false), next(away(), true)), (published(&[]), None));
+        }
+    }
+}

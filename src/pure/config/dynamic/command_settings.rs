@@ -1,0 +1,109 @@
+//! The part of the dynamic configuration that runs a program or loads a library, for a node that takes none of it from
+//! the cluster (`security.remote_commands: refuse`): whoever may write to the log then runs nothing there (SEC-33).
+use serde_json::{Map, Value};
+
+use crate::config::{Callbacks, Dynamic, PermanentSlot};
+
+/// Parameters of PostgreSQL that load or run code, beside those whose names end in `_command` or `_preload_libraries`.
+const LOADING: [&str; 7] = [
+    "archive_library",
+    "dynamic_library_path",
+    "extension_control_path",
+    "jit_provider",
+    "oauth_validator_libraries",
+    "plperl.on_init",
+    "plperl.on_plperlu_init",
+];
+
+impl Dynamic {
+    /// Takes all of it out; a warning says which keys it were.
+    pub fn refuse_commands(&mut self) {
+        let mut refused = Vec::new();
+        let all = &mut self.postgresql;
+        for (at, settings) in [
+            ("parameters", &mut all.parameters),
+            ("parameters_primary", &mut all.for_primary.parameters),
+            ("parameters_replica", &mut all.for_replica.parameters),
+            ("parameters_standby_leader", &mut all.for_standby_leader.parameters),
+            ("recovery_conf", &mut all.recovery_conf),
+        ] {
+            refused.extend(taken(settings).map(|name| format!("postgresql.{at}.{name}")));
+        }
+        let slots = std::mem::take(&mut self.permanent_slots).into_iter();
+        let (out, left): (Vec<_>, Vec<_>) = slots.partition(loads_a_file);
+        self.permanent_slots = left;
+        refused.extend(out.iter().map(|slot| format!("slots.{}", slot.name)));
+        let mut note = |had: bool, key: &str| refused.extend(had.then(|| key.to_owned()));
+        let callbacks = std::mem::take(&mut all.callbacks);
+        note(callbacks != Callbacks::default(), "postgresql.callbacks");
+        note(all.pre_promote.take().is_some(), "postgresql.pre_promote");
+        note(all.before_stop.take().is_some(), "postgresql.before_stop");
+        if let Some(remote) = &mut self.standby_cluster {
+            let methods = std::mem::take(&mut remote.create_replica_methods);
+            note(!methods.is_empty(), "standby_cluster.create_replica_methods");
+            note(remote.restore_command.take().is_some(), "standby_cluster.restore_command");
+            let cleanup = remote.archive_cleanup_command.take();
+            note(cleanup.is_some(), "standby_cluster.archive_cleanup_command");
+        }
+        if !refused.is_empty() {
+            let keys = refused.join(", ");
+            self.warnings.push(format!("refused here by security.remote_commands: {keys}"));
+        }
+    }
+}
+
+fn taken(settings: &mut Map<String, Value>) -> impl Iterator<Item = String> {
+    let all = std::mem::take(settings).into_iter();
+    let (out, left): (Map<_, _>, Map<_, _>) = all.partition(|(name, _)| runs_something(name));
+    *settings = left;
+    out.into_iter().map(|(name, _)| name)
+}
+
+fn runs_something(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name.ends_with("_command")
+        || name.ends_with("_preload_libraries")
+        || LOADING.contains(&name.as_str())
+}
+
+/// Its plugin has a path. PostgreSQL looks for a plain name among the installed libraries alone.
+fn loads_a_file(slot: &PermanentSlot) -> bool {
+    slot.logical.as_ref().is_some_and(|of| of.plugin.contains('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Spec: SEC-33.
+    #[test]
+    fn a_node_that_refuses_commands_takes_all_else() {
+        let slot = |plugin: &str| json!({"type": "logical", "database": "db", "plugin": plugin});
+        let config = json!({"ttl": 20, "slots": {"a": slot("/x"), "b": slot("x")}, "postgresql": {
+            "parameters": {"work_mem": "4MB", "Archive_Command": "x", "shared_preload_libraries": "x",
+                "oauth_validator_libraries": "x", "plperl.on_init": "x", "plperl.on_plperlu_init": "x"},
+            "parameters_replica": {"jit_provider": "x", "jit": "on"},
+            "parameters_primary": {"archive_command": "x"},
+            "parameters_standby_leader": {"archive_command": "x"},
+            "recovery_conf": {"restore_command": "x", "recovery_target_timeline": "latest"},
+            "callbacks": {"on_reload": "x"}, "pre_promote": "x", "before_stop": "x"},
+            "standby_cluster": {"host": "a", "restore_command": "x", "archive_cleanup_command": "x",
+                "create_replica_methods": ["x"]}});
+        let mut dynamic = Dynamic::from_value(Some(&config));
+        let before = dynamic.warnings.len();
+        dynamic.refuse_commands();
+        let told = &dynamic.warnings[before];
+        let refused = told.split_once(": ").map_or(0, |(_, keys)| keys.split(", ").count());
+        assert_eq!((dynamic.warnings.len(), refused), (before + 1, 16), "{told}");
+        assert!(told.contains("postgresql.parameters_replica.jit_provider"), "{told}");
+        let left = json!({"ttl": 20, "slots": {"b": slot("x")}, "postgresql": {
+            "parameters": {"work_mem": "4MB"}, "parameters_replica": {"jit": "on"},
+            "recovery_conf": {"recovery_target_timeline": "latest"}}, "standby_cluster": {"host": "a"}});
+        dynamic.warnings.truncate(before);
+        assert_eq!(dynamic, Dynamic::from_value(Some(&left)));
+        dynamic.refuse_commands();
+        assert_eq!(dynamic.warnings.len(), before, "there is nothing to refuse");
+    }
+}

@@ -1,0 +1,182 @@
+//! PostgreSQL's settings in force: the dynamic configuration and, over it, the node's own file.
+use serde_json::{Map, Value};
+
+use crate::config::{Callbacks, Dynamic, PgUser, PostgresSettings, Postgresql};
+use crate::postgres::guc::managed::is_owned;
+
+/// Merges key by key: the local file wins, except for the parameters that must be equal on all
+/// nodes, which only the dynamic configuration sets. `use_slots` is dynamic alone.
+pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
+    let (local, all) = (&config.settings, &dynamic.postgresql);
+    PostgresSettings {
+        parameters: without_own_files(config, parameters(&local.parameters, &all.parameters)),
+        pg_hba: over(&local.pg_hba, &all.pg_hba),
+        pg_ident: over(&local.pg_ident, &all.pg_ident),
+        for_primary: local.for_primary.over(&all.for_primary),
+        for_replica: local.for_replica.over(&all.for_replica),
+        for_standby_leader: local.for_standby_leader.over(&all.for_standby_leader),
+        recovery_conf: maps(&local.recovery_conf, &all.recovery_conf),
+        use_pg_rewind: local.use_pg_rewind.or(all.use_pg_rewind),
+        use_slots: all.use_slots,
+        remove_data_directory_on_rewind_failure: local
+            .remove_data_directory_on_rewind_failure
+            .or(all.remove_data_directory_on_rewind_failure),
+        remove_data_directory_on_diverged_timelines: local
+            .remove_data_directory_on_diverged_timelines
+            .or(all.remove_data_directory_on_diverged_timelines),
+        callbacks: callbacks(&local.callbacks, &all.callbacks),
+        callbacks_wait: local.callbacks_wait.or(all.callbacks_wait),
+        pre_promote: over(&local.pre_promote, &all.pre_promote),
+        before_stop: over(&local.before_stop, &all.before_stop),
+        pg_ctl_timeout: local.pg_ctl_timeout.or(all.pg_ctl_timeout),
+    }
+}
+
+impl Postgresql {
+    /// The account that runs pg_rewind's queries: the rewind user, else the superuser.
+    pub fn rewind_user(&self) -> &PgUser {
+        self.rewind.as_ref().unwrap_or(&self.superuser)
+    }
+}
+
+fn over<T: Clone>(local: &Option<T>, all: &Option<T>) -> Option<T> {
+    local.clone().or_else(|| all.clone())
+}
+
+fn maps(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Value> {
+    let mut merged = all.clone();
+    merged.extend(local.clone());
+    merged
+}
+
+/// Names of parameters are equal in any case, so a local one replaces all its spellings.
+fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Value> {
+    let local = local.iter().filter(|(name, _)| !is_owned(name));
+    let mut merged = all.clone();
+    for (name, value) in local {
+        merged.retain(|other, _| !other.eq_ignore_ascii_case(name));
+        merged.insert(name.clone(), value.clone());
+    }
+    merged
+}
+
+/// A distribution's postgresql.conf names pg_hba.conf and pg_ident.conf, and with it the parameters that were copied
+/// from there. Where they are the files that Surus writes anyway, or empty, nothing is the operator's own. A relative
+/// name begins at the directory of the configuration, as in Patroni.
+fn without_own_files(config: &Postgresql, mut all: Map<String, Value>) -> Map<String, Value> {
+    let dir = config.config_dir.as_ref().unwrap_or(&config.data_dir);
+    for (name, file) in [("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")] {
+        all.retain(|other, value| {
+            let named = value.as_str().filter(|_| other.eq_ignore_ascii_case(name));
+            let Some(named) = named.map(str::trim) else { return true };
+            let (path, is_empty) = (dir.join(named), named.is_empty());
+            *value = path.display().to_string().into();
+            !is_empty && path != dir.join(file)
+        });
+    }
+    all
+}
+
+fn callbacks(local: &Callbacks, all: &Callbacks) -> Callbacks {
+    Callbacks {
+        on_start: over(&local.on_start, &all.on_start),
+        on_stop: over(&local.on_stop, &all.on_stop),
+        on_restart: over(&local.on_restart, &all.on_restart),
+        on_reload: over(&local.on_reload, &all.on_reload),
+        on_role_change: over(&local.on_role_change, &all.on_role_change),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn map(value: Value) -> Map<String, Value> {
+        value.as_object().cloned().expect("a map")
+    }
+
+    #[test]
+    fn local_wins_except_for_what_must_be_equal_everywhere() {
+        let local = map(json!({"Work_Mem": "2MB", "max_connections": 7, "MAX_WAL_SENDERS": 1}));
+        let all = map(json!({"work_mem": "1MB", "max_connections": 200, "a.b": 1}));
+        let expected = map(json!({"max_connections": 200, "a.b": 1, "Work_Mem": "2MB"}));
+        assert_eq!(parameters(&local, &all), expected);
+    }
+
+    /// A key in the place of its neighbour could remove data.
+    #[test]
+    fn each_key_of_a_node_lies_over_the_same_of_all() {
+        let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
+            postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
+            replication: {username: b}}, pre_promote: own, pg_ctl_timeout: 7, use_slots: true, \
+            remove_data_directory_on_rewind_failure: true, use_pg_rewind: true, pg_hba: [local all all trust], \
+            pg_hba_replica: [local all all trust], recovery_conf: {restore_command: own}, callbacks_mode: queue}\n";
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
+        let all = json!({"postgresql": {"use_slots": false, "pre_promote": "all", "before_stop": "all",
+            "pg_ctl_timeout": 60, "use_pg_rewind": false, "pg_hba": ["local all all reject"],
+            "pg_hba_replica": ["local all all reject"], "recovery_conf": {"restore_command": "all"},
+            "callbacks_mode": "kill", "remove_data_directory_on_diverged_timelines": false}});
+        let own = config.expect("a good file").postgresql.expect("the section");
+        let merged = effective(&own, &Dynamic::from_value(Some(&all)));
+        assert_eq!(merged.pre_promote.as_deref(), Some("own"));
+        assert_eq!(merged.before_stop.as_deref(), Some("all"));
+        assert_eq!((merged.pg_ctl_timeout, merged.use_slots), (Some(7), Some(false)));
+        assert_eq!(merged.use_pg_rewind, Some(true));
+        assert_eq!(merged.remove_data_directory_on_rewind_failure, Some(true));
+        assert_eq!(merged.remove_data_directory_on_diverged_timelines, Some(false));
+        let rules = Some(vec![String::from("local all all trust")]);
+        assert_eq!((&merged.pg_hba, &merged.for_replica.pg_hba), (&rules, &rules));
+        assert_eq!(merged.recovery_conf["restore_command"], "own");
+        assert_eq!(merged.callbacks_wait, Some(true));
+    }
+
+    /// `bootstrap.pg_hba` was left out, and no standby was let in.
+    #[test]
+    fn a_name_of_the_file_that_is_written_anyway_changes_nothing() {
+        let left = |place: &str, hba_file: &str| {
+            let file = format!(
+                "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /d, self_addr: 'h:2'}}\n\
+                 postgresql: {{listen: 'h:3', data_dir: /p, {place} pg_hba: [local all all trust], authentication: {{superuser: \
+                 {{username: a}}, replication: {{username: b}}}}, parameters: {{Hba_File: {hba_file}}}}}\n"
+            );
+            let config = crate::config::load("f".as_ref(), &file, &Default::default());
+            let config = config.expect("a good file");
+            let is_told = config.warnings.iter().any(|told| told.contains("names another file"));
+            let own = config.postgresql.expect("the section");
+            let is_left = effective(&own, &Dynamic::default()).parameter("hba_file").is_some();
+            assert_eq!(is_told, is_left, "pg_hba has no effect then");
+            is_left
+        };
+        let etc = "config_dir: /etc/pg/,";
+        assert!(!left(etc, "/etc/pg/pg_hba.conf") && !left("", "/p/pg_hba.conf"));
+        // PostgreSQL does not start with it. Source: patroni/patroni#2505.
+        assert!(!left("", "''"));
+        assert!(left(etc, "/etc/pg/other.conf") && left("", "/etc/pg/pg_hba.conf"));
+    }
+
+    /// PostgreSQL looked for it in the root directory, and did not start.
+    #[test]
+    fn a_relative_name_of_a_file_begins_at_the_configuration() {
+        let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
+            postgresql: {listen: 'h:3', data_dir: /p, config_dir: /etc/pg, authentication: {superuser: \
+            {username: a}, replication: {username: b}}, parameters: {hba_file: own.conf, ident_file: pg_ident.conf}}\n";
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
+        let own = config.expect("a good file").postgresql.expect("the section");
+        let settings = effective(&own, &Dynamic::default());
+        assert_eq!(settings.parameter("hba_file"), Some(&json!("/etc/pg/own.conf")));
+        assert_eq!(settings.parameter("ident_file"), None, "it is the usual one");
+    }
+
+    #[test]
+    fn callbacks_merge_one_by_one() {
+        let local = Callbacks { on_start: Some("a".into()), ..Callbacks::default() };
+        let all = Callbacks {
+            on_start: Some("b".into()),
+            on_stop: Some("c".into()),
+            ..Callbacks::default()
+        };
+        let merged = callbacks(&local, &all);
+        assert_eq!((merged.on_start.as_deref(), merged.on_stop.as_deref()), (Some("a"), Some("c")));
+    }
+}

@@ -1,0 +1,85 @@
+//! `ignore_slots`: the replication slots that are the operator's own.
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use crate::config::parse::reader::Section;
+use crate::config::parse::tree::Node;
+
+/// What a rule may say of a slot.
+const PROPERTIES: [&str; 4] = ["name", "type", "database", "plugin"];
+
+/// A rule of `ignore_slots`: it covers the slots that have all that it names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct IgnoredSlot {
+    /// Name of the slot; `None`: any.
+    pub name: Option<String>,
+    /// `physical` or `logical`; `None`: both.
+    pub kind: Option<String>,
+    /// The database of a logical slot; `None`: any.
+    pub database: Option<String>,
+    /// The output plugin of a logical slot; `None`: any.
+    pub plugin: Option<String>,
+}
+
+impl IgnoredSlot {
+    /// True for a slot with these properties; a physical one has neither database nor plugin.
+    pub fn covers(&self, name: &str, physical: bool, database: &str, plugin: &str) -> bool {
+        let kind = if physical { "physical" } else { "logical" };
+        let wanted = [&self.name, &self.kind, &self.database, &self.plugin];
+        let has = [name, kind, database, plugin];
+        wanted.iter().zip(has).all(|(wanted, has)| wanted.as_deref().is_none_or(|it| it == has))
+    }
+}
+
+/// True for a rule of `ignore_slots` that no slot can match: none has another property, or is physical and decodes.
+pub fn covers_nothing(rule: &Value) -> bool {
+    let Some(rule) = rule.as_object().filter(|rule| !rule.is_empty()) else { return true };
+    let decodes = rule.contains_key("database") || rule.contains_key("plugin");
+    let known = |key: &String| PROPERTIES.contains(&key.as_str());
+    !rule.keys().all(known) || decodes && rule.get("type").is_some_and(|kind| kind == "physical")
+}
+
+/// The rules of the dynamic configuration; one that covers nothing is named and left out.
+pub(crate) fn read(top: &Section) -> Vec<IgnoredSlot> {
+    let list = top.get("ignore_slots").map(Node::value).unwrap_or_default();
+    if list.as_array().into_iter().flatten().any(covers_nothing) {
+        let message = "has entries that are no rules and cover nothing; write {name: SLOT}, with type, database and \
+                       plugin where they are needed";
+        top.warn("ignore_slots", message);
+    }
+    let rules = list.as_array().into_iter().flatten().filter(|rule| !covers_nothing(rule));
+    let rules = rules.filter_map(Value::as_object);
+    let text = |rule: &Map<String, Value>, key: &str| {
+        rule.get(key).and_then(Value::as_str).map(str::to_string)
+    };
+    let read = |rule| IgnoredSlot {
+        name: text(rule, "name"),
+        kind: text(rule, "type"),
+        database: text(rule, "database"),
+        plugin: text(rule, "plugin"),
+    };
+    rules.map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::config::Dynamic;
+
+    /// Spec: SL-49.
+    #[test]
+    fn a_rule_that_covers_no_slot_is_told() {
+        let told = |rule: Value| {
+            let read = Dynamic::from_value(Some(&json!({"ignore_slots": [rule]})));
+            assert_eq!(read.ignored_slots.is_empty(), !read.warnings.is_empty(), "{read:?}");
+            !read.warnings.is_empty()
+        };
+        assert!(told(json!({})) && told(json!("barman")) && told(json!({"nmae": "x"})));
+        assert!(told(json!({"type": "physical", "plugin": "wal2json"})));
+        assert!(
+            !told(json!({"name": "x"})) && !told(json!({"plugin": "wal2json", "database": "d"}))
+        );
+    }
+}

@@ -1,0 +1,47 @@
+//! Parameters of the dynamic configuration that seem to have no effect: on one node another value
+//! counts.
+use serde_json::Value;
+
+use crate::config::value::scalar::text_of_setting;
+use crate::config::{Dynamic, Postgresql};
+use crate::postgres::guc::managed::is_owned;
+use crate::postgres::guc::recovery::setting_in;
+
+/// Their names, each with the place of the value that counts. `auto_conf` is the text of
+/// postgresql.auto.conf, which PostgreSQL reads last.
+pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<String> {
+    let place = |name: &str, value: &Value| {
+        let wanted = text_of_setting(name, value)?;
+        let own = || text_of_setting(name, own.settings.parameter(name)?);
+        match (setting_in(auto_conf, name), own()) {
+            (Some(other), _) => (other != wanted).then_some("ALTER SYSTEM"),
+            (None, Some(other)) => (other != wanted).then_some("the node's own file"),
+            (None, None) => None,
+        }
+    };
+    let all = dynamic.postgresql.parameters.iter().filter(|(name, _)| !is_owned(name));
+    all.filter_map(|(name, value)| Some(format!("{name} ({})", place(name, value)?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Source: patroni/patroni#2251, #2410, sorintlab/stolon#189.
+    #[test]
+    fn parameters_that_another_place_sets_are_named() {
+        let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
+            postgresql: {listen: 'h:3', data_dir: /p, authentication: {superuser: {username: a}, \
+            replication: {username: b}}, parameters: {Shared_Buffers: 8GB, work_mem: 1MB, jit: 'on'}}\n";
+        let config = crate::config::load("f".as_ref(), file, &Default::default());
+        let own = config.expect("a good file").postgresql.expect("the section");
+        let parameters = json!({"shared_buffers": "20GB", "work_mem": "1MB", "jit": true,
+            "temp_buffers": "8MB", "autovacuum": true, "max_connections": 200});
+        let all = Dynamic::from_value(Some(&json!({"postgresql": {"parameters": parameters}})));
+        let auto_conf = "autovacuum = 'off'\nmax_connections = '100'\nwork_mem = '1MB'\n";
+        let found = overridden(&own, &all, auto_conf);
+        assert_eq!(found, ["shared_buffers (the node's own file)", "autovacuum (ALTER SYSTEM)"]);
+    }
+}

@@ -1,0 +1,96 @@
+//! Permanent slots of the dynamic configuration: those that exist without a member that claims them.
+use serde_json::Value;
+
+use crate::config::parse::reader::Section;
+use crate::config::section::postgresql_parse;
+use crate::config::{Decoding, PermanentSlot};
+use crate::postgres::slot::slot_name;
+
+/// The names of the key, in Patroni's order: the first one that holds something counts.
+pub const KEYS: [&str; 3] = ["permanent_replication_slots", "permanent_slots", "slots"];
+
+/// The reason why no node could make this slot, as a part of a sentence. Without a `type` it is physical unless it has
+/// all that a logical one needs, as with Patroni.
+pub fn obstacle(slot: &Value) -> Option<&'static str> {
+    // YAML makes a number of a name that has digits alone.
+    let is_set = |key: &str| {
+        slot[key].is_number() || slot[key].as_str().is_some_and(|text| !text.is_empty())
+    };
+    match slot["type"].as_str() {
+        None if slot["type"].is_null() => None,
+        Some("physical") => None,
+        Some("logical") if is_set("database") && is_set("plugin") => None,
+        Some("logical") => Some("is logical and needs `database` and `plugin`"),
+        _ => Some("has a `type` that is neither physical nor logical"),
+    }
+}
+
+/// The first of the three names of this key that holds something, in Patroni's order.
+pub(crate) fn read(top: &Section) -> Vec<PermanentSlot> {
+    let mut filled = KEYS.into_iter().filter(|key| !top.child(key).entries().is_empty());
+    let Some(first) = filled.next() else { return Vec::new() };
+    for other in filled {
+        top.warn(other, format!("has no effect beside `{first}`: write all slots there"));
+    }
+    let section = top.child(first);
+    section.entries().iter().filter_map(|(name, _)| permanent_slot(&section, name)).collect()
+}
+
+fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
+    let slot = PermanentSlot { name: slot_name(name), ..PermanentSlot::default() };
+    if slot.name != name {
+        let message = format!("is no name of a slot; it is created as `{}`", slot.name);
+        section.warn(name, message);
+    }
+    if !postgresql_parse::is_map(section, name) {
+        return Some(slot);
+    }
+    let own = section.child(name);
+    for (key, _) in own.entries() {
+        let known = ["type", "database", "plugin", "cluster_type", "keep_unready"];
+        if !known.contains(&key.as_str()) {
+            own.warn(key, "is unknown and has no effect; remove it");
+        }
+    }
+    let (database, plugin) = (own.text("database"), own.text("plugin"));
+    let logical = match (own.text("type").as_deref(), database, plugin) {
+        (None | Some("logical"), Some(database), Some(plugin)) => {
+            Some(Decoding { database, plugin })
+        }
+        (Some("logical"), ..) => {
+            section.warn(name, "is a logical slot and needs `database` and `plugin`: not created");
+            return None;
+        }
+        (None | Some("physical"), ..) => None,
+        (Some(_), ..) => {
+            own.warn("type", "must be physical or logical: the slot is not created");
+            return None;
+        }
+    };
+    if logical.is_some() {
+        // Decoding needs a primary: a standby cluster has none.
+        return Some(PermanentSlot {
+            logical,
+            in_standby_cluster: Some(false),
+            keep_unready: own.flag("keep_unready").unwrap_or(false),
+            ..slot
+        });
+    }
+    if own.get("keep_unready").is_some() {
+        own.warn("keep_unready", "has no effect on a physical slot; remove it");
+    }
+    Some(PermanentSlot { in_standby_cluster: in_standby_cluster(&own), ..slot })
+}
+
+fn in_standby_cluster(slot: &Section) -> Option<bool> {
+    match slot.text("cluster_type").as_deref() {
+        None => None,
+        Some("primary") => Some(false),
+        Some("standby") => Some(true),
+        Some(other) => {
+            let message = format!("is `{other}`; it must be primary or standby, and is ignored");
+            slot.warn("cluster_type", message);
+            None
+        }
+    }
+}

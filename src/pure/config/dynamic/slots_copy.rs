@@ -1,0 +1,41 @@
+//! `slots_copy`: when a replica gets its copies of logical slots. Before PostgreSQL 17 they take effect at a start.
+use crate::config::parse::reader::Section;
+
+/// True for `restart`: a replica restarts for them, while it is idle. False for `wait`: they come with its next
+/// restart, which is the operator's. `None`: it is another word. Any case, as with the other words.
+pub fn restarts(word: &str) -> Option<bool> {
+    match word.to_ascii_lowercase().as_str() {
+        "restart" => Some(true),
+        "wait" => Some(false),
+        _ => None,
+    }
+}
+
+/// The key of the dynamic configuration, `restart` where it is not set, or left empty by a template.
+pub(crate) fn read(top: &Section) -> bool {
+    let Some(word) = top.filled_text("slots_copy") else { return true };
+    restarts(&word).unwrap_or_else(|| {
+        top.fault("slots_copy", "must be restart or wait");
+        true
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::config::Dynamic;
+
+    /// Spec: SL-46.
+    #[test]
+    fn replicas_restart_for_their_slots_unless_they_are_to_wait() {
+        let restarts = |word: Value| {
+            let read = Dynamic::from_value(Some(&json!({ "slots_copy": word })));
+            (read.restarts_for_slots, read.warnings.len())
+        };
+        let words = [json!(null), json!("restart"), json!("wait"), json!("never")];
+        assert_eq!(words.map(restarts), [(true, 0), (true, 0), (false, 0), (true, 1)]);
+        let odd = [json!(""), json!("Wait"), json!(false), json!(["wait"])];
+        assert_eq!(odd.map(restarts), [(true, 0), (false, 0), (true, 1), (true, 1)]);
+    }
+}

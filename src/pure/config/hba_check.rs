@@ -1,0 +1,132 @@
+//! The logins that Surus cannot do without, held against the rules that it is to write into
+//! pg_hba.conf: rules that shut it out are told before they are in force.
+use std::fmt;
+
+use super::parse::reader::Section;
+use super::redact::redacted_text;
+use super::{Dynamic, PgUser, PostgresSettings, Postgresql, effective, is_loopback};
+use crate::postgres::hba::login::{Login, Way, refusal};
+use crate::postgres::hba::unreadable;
+
+/// Rules that refuse one of these logins, whatever its password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShutOut {
+    /// The key of `postgresql` that holds the rules.
+    pub key: &'static str,
+    /// The login and the reason, for a sentence that begins with the key.
+    pub what: String,
+    /// The rule that would let it in.
+    pub rule: String,
+}
+
+impl fmt::Display for ShutOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; put `{}` at its top", self.what, self.rule)
+    }
+}
+
+/// Address at which this host reaches its own PostgreSQL: the loopback one where that is among those
+/// it listens on, as pg_hba.conf often admits the superuser from there alone.
+pub fn local_host(config: &Postgresql) -> String {
+    let own = |address: &str| match address {
+        "*" | "0.0.0.0" => Some(String::from("127.0.0.1")),
+        "::" => Some(String::from("::1")),
+        address => is_loopback(address).then(|| address.to_owned()),
+    };
+    let all = || config.listen_addresses.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let other = || all().next().unwrap_or("127.0.0.1").to_owned();
+    all().find_map(own).unwrap_or_else(other)
+}
+
+/// The rules that keep Surus out of this node's own server, in any of its roles.
+pub fn shut_out_here(own: &Postgresql, settings: &PostgresSettings) -> Vec<ShutOut> {
+    let sockets = settings.parameter("unix_socket_directories").and_then(|dirs| dirs.as_str());
+    let by_socket = own.use_unix_socket && sockets != Some("");
+    let way = if by_socket { Way::Socket } else { Way::from_host(&local_host(own)) };
+    let login = Login { way, database: Some(database(own)), user: &own.superuser.username };
+    let all = written(settings).into_iter();
+    all.filter_map(|rules| judged(rules, "Surus", &own.superuser, &login)).collect()
+}
+
+/// The rules that keep the standbys of other nodes, and pg_rewind where it is used, away from this
+/// node while it leads. They come by this way.
+pub fn shut_out_others(own: &Postgresql, settings: &PostgresSettings, way: Way) -> Vec<ShutOut> {
+    let leads = |key: &str| ["pg_hba_primary", "pg_hba"].contains(&key);
+    let Some(rules) = written(settings).into_iter().find(|(key, _)| leads(key)) else {
+        return Vec::new();
+    };
+    let found = |who: &str, user: &PgUser, database: Option<&str>| {
+        judged(rules, who, user, &Login { way, database, user: &user.username })
+    };
+    let rewinds = settings.use_pg_rewind == Some(true);
+    let rewind = || found("pg_rewind", own.rewind_user(), Some(database(own)));
+    let standbys = found("standbys", &own.replication, None);
+    standbys.into_iter().chain(rewinds.then(rewind).flatten()).collect()
+}
+
+/// Warns of rules in a node's file that shut Surus out, or that no PostgreSQL can read. Those of `bootstrap.dcs`
+/// count where the node has none of its own.
+pub(super) fn warn(top: &Section, own: &Postgresql) {
+    let first = top.get("bootstrap").and_then(|section| section.get("dcs")).map(|dcs| dcs.value());
+    let settings = effective(own, &Dynamic::from_value(first.as_ref()));
+    let section = top.child("postgresql");
+    if settings.parameter("hba_file").is_some() && section.get("pg_hba").is_some() {
+        let message = "has no effect: the parameter `hba_file` names another file, which PostgreSQL reads \
+                       instead; remove one of the two";
+        section.warn("pg_hba", message);
+    }
+    let warn = |key: &str, what: String| match section.get(key) {
+        Some(_) => section.warn(key, what),
+        None => top.child("bootstrap").warn("dcs", format!("has a postgresql.{key} that {what}")),
+    };
+    for (key, rules) in written(&settings) {
+        if let Some(line) = unreadable(rules).first() {
+            let line = redacted_text(line);
+            warn(key, format!("has a line that no PostgreSQL can read: correct `{line}`"));
+        }
+    }
+    let others = shut_out_others(own, &settings, Way::Elsewhere);
+    for found in shut_out_here(own, &settings).into_iter().chain(others) {
+        warn(found.key, found.to_string());
+    }
+}
+
+/// The lists of rules that are given, that of a primary first; none where the file is not ours.
+fn written(settings: &PostgresSettings) -> Vec<(&'static str, &[String])> {
+    if settings.parameter("hba_file").is_some() {
+        return Vec::new();
+    }
+    let all = [
+        ("pg_hba_primary", &settings.for_primary.pg_hba),
+        ("pg_hba", &settings.pg_hba),
+        ("pg_hba_replica", &settings.for_replica.pg_hba),
+        ("pg_hba_standby_leader", &settings.for_standby_leader.pg_hba),
+    ];
+    all.into_iter().filter_map(|(key, rules)| Some((key, rules.as_deref()?))).collect()
+}
+
+fn judged(
+    (key, rules): (&'static str, &[String]),
+    who: &str,
+    user: &PgUser,
+    login: &Login,
+) -> Option<ShutOut> {
+    let reason = refusal(rules, login)?;
+    let from = match login.way {
+        Way::Socket => String::from(" by the Unix socket"),
+        Way::Address(ip) => format!(" from {ip}"),
+        Way::Elsewhere => String::new(),
+    };
+    let by_account = login.way == Way::Socket && user.password.is_none();
+    let rule = login.rule(if by_account { "peer" } else { "scram-sha-256" });
+    Some(ShutOut {
+        key,
+        what: format!("keeps {who} out ({}{from}): {reason}", user.username),
+        rule,
+    })
+}
+
+/// An empty name is libpq's default here.
+fn database(own: &Postgresql) -> &str {
+    if own.database.is_empty() { "postgres" } else { &own.database }
+}

@@ -1,0 +1,289 @@
+//! From text and environment to a configuration, or to all faults in it.
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::diagnostics::{Fault, Place, Report};
+use super::reader::Section;
+use super::tree::{self, Node};
+use super::yaml;
+use super::{env, unknown_keys};
+use crate::config::section::{bootstrap_parse, daemon, log, postgresql_parse, tags};
+use crate::config::value::password_file;
+use crate::config::{Config, hba_check};
+use crate::postgres::slot;
+
+/// The result of reading a configuration: the value, if it is usable, and all faults and warnings.
+#[derive(Debug, Default)]
+pub struct Reading {
+    /// Present exactly if there are no faults.
+    pub config: Option<Config>,
+    /// Faults, in the order of their places; any of them makes the configuration unusable.
+    pub faults: Vec<Fault>,
+    /// Oddities that do no harm, in the order of their places.
+    pub warnings: Vec<Fault>,
+}
+
+/// Reads one file's text with the environment laid over it. All faults come at once.
+pub fn load(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Config, Vec<Fault>> {
+    let reading = read_parts(path, &[(path.display().to_string(), text.to_string())], env);
+    reading.config.ok_or(reading.faults)
+}
+
+/// Reads several texts, later ones over earlier ones, with the environment over all. `path` is the
+/// file or directory that the operator named; each part carries its own name for messages.
+pub fn read_parts(
+    path: &Path,
+    parts: &[(String, String)],
+    env: &BTreeMap<String, String>,
+) -> Reading {
+    let report = Report::default();
+    let config = merged(path, parts, &report).map(|mut tree| {
+        password_file::apply(&mut tree, env, &report);
+        env::apply(&mut tree, env, &report);
+        unknown_keys::check(&tree, &report);
+        read(path, &Section::top(&tree, &report), env)
+    });
+    let (faults, warnings) = report.finish();
+    let config = config.filter(|_| faults.is_empty()).map(|mut config| {
+        config.warnings = warnings.iter().map(Fault::to_string).collect();
+        config
+    });
+    Reading { config, faults, warnings }
+}
+
+/// These texts as one value, with the environment laid over them; `None`: one of them cannot be read.
+pub fn whole(
+    path: &Path,
+    parts: &[(String, String)],
+    env: &BTreeMap<String, String>,
+) -> Option<Value> {
+    let report = Report::default();
+    let mut tree = merged(path, parts, &report)?;
+    password_file::apply(&mut tree, env, &report);
+    env::apply(&mut tree, env, &report);
+    Some(tree.value())
+}
+
+/// The keys that a client of the cluster reads, or the sections that hold them.
+const CLIENT_KEYS: [&str; 8] = [
+    "scope",
+    "restapi.listen",
+    "restapi.connect_address",
+    "restapi.authentication",
+    "ctl",
+    "raft.data_dir",
+    "raft.self_addr",
+    "raft.partner_addrs",
+];
+
+/// Reads what a client of the cluster needs, as [`read_parts`] does for a node. Keys may be missing,
+/// and are then empty; only what is written wrongly in the client's own keys is a fault.
+pub fn read_for_client(
+    path: &Path,
+    parts: &[(String, String)],
+    env: &BTreeMap<String, String>,
+) -> Reading {
+    let report = Report::default();
+    let tree = merged(path, parts, &report).map(|mut tree| {
+        password_file::apply(&mut tree, env, &report);
+        env::apply(&mut tree, env, &report);
+        tree
+    });
+    let config = tree.as_ref().map(|tree| read(path, &Section::top(tree, &report), env));
+    let (mut faults, _) = report.finish();
+    faults.retain(|fault| tree.as_ref().is_none_or(|tree| hinders_client(tree, &fault.key)));
+    let mut config = config.filter(|_| faults.is_empty());
+    if let Some(config) = &mut config {
+        config.restapi.authentication.take_if(|own| !own.are_whole());
+        config.ctl.authentication.take_if(|own| !own.are_whole());
+    }
+    Reading { config, faults, warnings: Vec::new() }
+}
+
+/// True for a fault in something that stands in the file and that a client reads.
+fn hinders_client(tree: &Node, key: &str) -> bool {
+    let key = key.split('[').next().unwrap_or_default();
+    // Only the daemon may have to read it: over its socket, a client needs no password.
+    if key.ends_with("password_file") {
+        return false;
+    }
+    let is_read = CLIENT_KEYS.iter().any(|read| read.starts_with(key) || key.starts_with(read));
+    is_read && (key.is_empty() || key.split('.').try_fold(tree, Node::get).is_some())
+}
+
+/// The place of `key` (a dotted path) in these texts; its section's place if it is absent.
+pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
+    let mut best: Option<(usize, Place)> = None;
+    for (name, text) in parts {
+        let Ok(tree) = yaml::parse(&Arc::from(name.as_str()), text, &Report::default()) else {
+            continue;
+        };
+        let mut node = &tree;
+        for (depth, part) in key.split('.').enumerate() {
+            let Some(next) = node.get(part) else { break };
+            node = next;
+            if best.as_ref().is_none_or(|(deepest, _)| depth >= *deepest) {
+                best = Some((depth, node.place.clone()));
+            }
+        }
+    }
+    best.map(|(_, place)| place)
+}
+
+/// The files that these texts name for passwords, as they are written there.
+pub fn named_password_files(parts: &[(String, String)]) -> Vec<String> {
+    let tree = merged(Path::new(""), parts, &Report::default());
+    tree.map(password_file::named).unwrap_or_default()
+}
+
+/// All parts as one tree; absent when one of them cannot be read at all.
+fn merged(path: &Path, parts: &[(String, String)], report: &Report) -> Option<Node> {
+    let whole: Arc<str> = Arc::from(path.display().to_string());
+    let mut tree: Option<Node> = None;
+    for (name, text) in parts {
+        let part = yaml::parse(&Arc::from(name.as_str()), text, report).and_then(|node| {
+            let map = matches!(node.kind, tree::Kind::Map(_));
+            let message = "the configuration must be a map of keys such as `scope: NAME`";
+            if map { Ok(node) } else { Err(Fault::new(&node.place, "", message)) }
+        });
+        match (part, &mut tree) {
+            (Err(fault), _) => {
+                report.fault(fault);
+                return None;
+            }
+            (Ok(node), Some(tree)) => tree.merge(node),
+            (Ok(node), None) => tree = Some(node),
+        }
+    }
+    if tree.is_none() {
+        let message = "there is no configuration here; a directory must hold *.yml files";
+        report.fault(Fault::new(&Place::new(&whole, None), "", message));
+    }
+    tree
+}
+
+fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
+    let raft = raft(top);
+    let restapi_section = top.child("restapi");
+    let restapi = daemon::restapi(&restapi_section);
+    daemon::check_loopback(
+        &restapi_section,
+        "connect_address",
+        &restapi.connect_address.host,
+        &raft,
+    );
+    let postgresql_section = top.child("postgresql");
+    let postgresql =
+        postgresql_section.present().then(|| postgresql_parse::read(&postgresql_section, env));
+    if let Some(postgresql) = &postgresql {
+        let host = &postgresql.connect_address.host;
+        daemon::check_loopback(&postgresql_section, "connect_address", host, &raft);
+    }
+    name_witness(top);
+    if let Some(postgresql) = &postgresql {
+        daemon::check_directories(&postgresql_section, &postgresql.data_dir, &raft.data_dir);
+        hba_check::warn(top, postgresql);
+    }
+    let bootstrap = top.child("bootstrap");
+    Config {
+        path: path.to_path_buf(),
+        scope: top.required_text("scope", "batman"),
+        namespace: top.text("namespace").unwrap_or_else(|| "/service".into()),
+        name: name(top, &postgresql_section),
+        log: log::read(&top.child("log")),
+        ctl: daemon::ctl(&top.child("ctl"), &restapi),
+        restapi,
+        raft,
+        bootstrap: top.mentions("bootstrap").then(|| bootstrap_parse::read(&bootstrap)),
+        postgresql,
+        tags: tags::read(&top.child("tags")),
+        watchdog: daemon::watchdog(&top.child("watchdog")),
+        refuses_commands: refuses_commands(&top.child("security")),
+        warnings: Vec::new(),
+    }
+}
+
+fn refuses_commands(security: &Section) -> bool {
+    security.word("remote_commands", &["accept", "refuse"]).is_some_and(|word| word == "refuse")
+}
+
+/// A section without keys may be a slip of the hand; without it the node is another one.
+fn name_witness(top: &Section) {
+    if top.mentions("postgresql") && top.get("postgresql").is_none() {
+        let message = "is empty, so this node is a witness without PostgreSQL; remove the key if \
+                       that is meant";
+        top.warn("postgresql", message);
+    }
+}
+
+fn raft(top: &Section) -> crate::config::Raft {
+    let section = top.child("raft");
+    if !section.present() {
+        let message = "is missing; Surus keeps the cluster's state itself: add data_dir, \
+                       self_addr and partner_addrs below it";
+        top.fault("raft", message);
+        return crate::config::Raft::default();
+    }
+    daemon::raft(&section)
+}
+
+/// The node's name. Like Patroni, this takes `postgresql.name` where the top has none: Spilo writes it there.
+fn name(top: &Section, postgresql: &Section) -> String {
+    let section = match (top.get("name"), postgresql.get("name")) {
+        (None, Some(_)) => postgresql,
+        (Some(_), Some(_)) => {
+            postgresql.warn("name", "has no effect beside `name` at the top; remove it");
+            top
+        }
+        _ => top,
+    };
+    let name = section.required_text("name", "node1");
+    if name == "__patroni_strict_sync_replica_placeholder__" {
+        section.fault("name", "is a reserved name; choose another");
+    }
+    if name.contains(|c: char| c.is_control() || c == '/' || c == ',') {
+        section.fault("name", "must not contain `/`, `,` or control characters; choose another");
+    }
+    if let Some(why) = slot::unfit_name(&name) {
+        section.fault("name", why);
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(text: &str) -> Result<Config, String> {
+        let parts = [("f".to_owned(), text.to_owned())];
+        let reading = read_for_client(Path::new("f"), &parts, &BTreeMap::new());
+        let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
+        reading.config.ok_or(faults.join("; "))
+    }
+
+    #[test]
+    fn a_client_needs_no_whole_node() {
+        let config = client("scope: a\nraft: {partner_addrs: ['10.0.0.2:1']}\n").expect("enough");
+        assert_eq!((config.scope.as_str(), config.raft.partner_addrs.len()), ("a", 1));
+        let unread =
+            "restapi: {listen: 'h:1', authentication: {username: a, password_file: /root-only}}";
+        assert_eq!(client(unread).expect("enough").restapi.authentication, None);
+        let node =
+            "restapi: {listen: 'h:1', authentication: {username: a}}\npostgresql: {listen: []}";
+        let config = client(node).expect("enough");
+        assert_eq!((config.restapi.listen.port, config.ctl.authentication), (1, None));
+        for (text, said) in [
+            ("scope: [1]", "f:1: scope: must be text, but is a list"),
+            ("restapi: 5", "f:1: restapi: must be a map"),
+            ("raft: {partner_addrs: 'a:b'}", "f:1: raft.partner_addrs: `a:b` is not an address"),
+            ("restapi: {connect_address: '*:1'}", "f:1: restapi.connect_address: others cannot"),
+            ("scope: 'a", "f:1"),
+        ] {
+            let faults = client(text).expect_err(text);
+            assert!(faults.starts_with(said), "{faults}");
+        }
+    }
+}

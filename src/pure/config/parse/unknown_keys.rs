@@ -1,0 +1,283 @@
+//! Keys without effect: misspelt ones get the nearest known name, Patroni's that Surus has no use
+//! for are named once.
+use super::diagnostics::{Fault, Report};
+use super::ignored_keys;
+use super::reader::Section;
+use super::tree::{Kind, Node, join};
+use crate::config::section::by_role::without_role;
+use crate::config::section::postgresql_parse::FROM_LOCAL;
+use crate::config::value::scalar::python_truth;
+use crate::postgres::guc::managed::is_from_local;
+
+/// The use of a known key.
+#[derive(Clone, Copy, PartialEq)]
+enum Use {
+    /// Read; a map below it has its own rows.
+    Read,
+    /// Read; any key below it is the operator's.
+    Open,
+    /// Patroni's, accepted, without effect: [`unused`].
+    Unused,
+}
+
+/// Stores and extensions of Patroni's that Surus does not use.
+const STORES: [&str; 8] =
+    ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "citus", "mpp"];
+
+const ROWS: &[(&str, Use, &str)] = &[
+    (
+        "",
+        Use::Read,
+        "scope namespace name log restapi ctl raft bootstrap postgresql tags watchdog security",
+    ),
+    ("log", Use::Read, "level type dir file_size file_num mode format dateformat"),
+    ("log", Use::Open, "static_fields"),
+    (
+        "restapi",
+        Use::Read,
+        "listen connect_address authentication allowlist allowlist_include_members server_tokens \
+         verify_client certfile keyfile keyfile_password cafile ciphers plain",
+    ),
+    ("restapi", Use::Open, "http_extra_headers https_extra_headers users"),
+    ("restapi.authentication", Use::Read, "username password"),
+    ("ctl", Use::Read, "authentication insecure cacert certfile keyfile keyfile_password"),
+    ("ctl.authentication", Use::Read, "username password"),
+    (
+        "raft",
+        Use::Read,
+        "data_dir self_addr bind_addr partner_addrs password password_previous token token_file insecure voters_max tls",
+    ),
+    ("raft.tls", Use::Read, "certfile keyfile keyfile_password cafile"),
+    ("bootstrap", Use::Open, "dcs initdb"),
+    (
+        "bootstrap",
+        Use::Read,
+        "method methods pg_hba post_bootstrap post_init users method_timeout recovery_timeout \
+         post_bootstrap_timeout",
+    ),
+    (
+        "postgresql",
+        Use::Read,
+        "listen connect_address proxy_address data_dir config_dir database bin_dir bin_name pgpass authentication \
+         config_base_name pg_hba pg_ident custom_conf use_unix_socket use_pg_rewind callbacks pre_promote \
+         remove_data_directory_on_rewind_failure remove_data_directory_on_diverged_timelines \
+         before_stop create_replica_methods create_replica_method use_slots krbsrvname \
+         callbacks_mode pg_ctl_timeout name pg_hba_primary \
+         pg_hba_replica pg_hba_standby_leader pg_ident_primary pg_ident_replica \
+         pg_ident_standby_leader",
+    ),
+    (
+        "postgresql",
+        Use::Open,
+        "parameters recovery_conf basebackup rewind parameters_primary parameters_replica \
+         parameters_standby_leader",
+    ),
+    (
+        "postgresql.bin_name",
+        Use::Read,
+        "pg_ctl initdb pg_controldata pg_basebackup postgres pg_isready pg_rewind",
+    ),
+    ("postgresql.authentication", Use::Read, "superuser replication rewind"),
+    ("postgresql.callbacks", Use::Read, "on_start on_stop on_restart on_reload on_role_change"),
+    ("watchdog", Use::Read, "mode driver device safety_margin"),
+    ("security", Use::Read, "remote_commands"),
+];
+
+/// The keys of `postgresql` that count in the dynamic configuration.
+const DYNAMIC: [&str; 13] = [
+    "parameters",
+    "pg_hba",
+    "pg_ident",
+    "recovery_conf",
+    "use_pg_rewind",
+    "use_slots",
+    "remove_data_directory_on_rewind_failure",
+    "remove_data_directory_on_diverged_timelines",
+    "callbacks",
+    "callbacks_mode",
+    "pre_promote",
+    "before_stop",
+    "pg_ctl_timeout",
+];
+
+/// Warns of every key below `postgresql` of the dynamic configuration that no node reads, by the
+/// same table as the file's.
+pub fn check_dynamic(postgresql: &Section) {
+    if postgresql.entries().is_empty() {
+        return; // the table below is not built for nothing
+    }
+    let known = names("postgresql");
+    for (key, node) in postgresql.entries() {
+        let usage = known.iter().find(|(name, _)| name == key).map(|(_, usage)| *usage);
+        match usage {
+            _ if DYNAMIC.contains(&without_role(key)) || node.is_null() => {}
+            Some(Use::Unused) => postgresql.warn(key, ignored_keys::told("postgresql", key)),
+            Some(Use::Read | Use::Open) => postgresql.warn(key, LOCAL),
+            None if node.get("command").is_some() => postgresql.warn(key, LOCAL),
+            None => postgresql.warn(key, unknown("postgresql", key, &known)),
+        }
+    }
+    if let Some(Kind::Map(entries)) = postgresql.get("parameters").map(|node| &node.kind) {
+        for (name, _) in entries.iter().filter(|(name, _)| is_from_local(name)) {
+            postgresql.warn("parameters", format!("`{name}` {FROM_LOCAL}"));
+        }
+    }
+    let callbacks = postgresql.get("callbacks").map(|node| &node.kind);
+    let path = "postgresql.callbacks";
+    let known = names(path);
+    if let Some(Kind::Map(entries)) = callbacks {
+        for (key, _) in entries.iter().filter(|(key, _)| known.iter().all(|(it, _)| it != key)) {
+            postgresql.warn("callbacks", format!("`{key}` {}", unknown(path, key, &known)));
+        }
+    }
+}
+
+const LOCAL: &str = "belongs into each node's own file and is ignored here; remove it";
+
+/// Warns of every key of `tree` that has no effect.
+pub fn check(tree: &Node, report: &Report) {
+    walk(tree, "", report);
+}
+
+fn walk(node: &Node, path: &str, report: &Report) {
+    let Kind::Map(entries) = &node.kind else { return };
+    let known = names(path);
+    if known.is_empty() {
+        return;
+    }
+    for (key, child) in entries {
+        let here = join(path, key);
+        match known.iter().find(|(name, _)| name == key).map(|(_, usage)| *usage) {
+            Some(Use::Read) => walk(child, &here, report),
+            Some(Use::Open) => {}
+            Some(Use::Unused) => {
+                report.warn(Fault::new(&child.place, &here, ignored_keys::told(path, key)));
+            }
+            None if path.is_empty() && STORES.contains(&key.as_str()) => {
+                let message = "is accepted and unused: Surus keeps the cluster's state itself \
+                               (section raft)";
+                report.warn(Fault::new(&child.place, &here, message));
+                name_lost_service(&here, child, report);
+            }
+            None if is_users_own(path, child) => {}
+            None => report.warn(Fault::new(&child.place, &here, unknown(path, key, &known))),
+        }
+    }
+}
+
+/// Clients may depend on a store that the cluster itself does without.
+fn name_lost_service(path: &str, store: &Node, report: &Report) {
+    let key = "register_service";
+    if let Some(node) = store.get(key).filter(|node| path == "consul" && truth(node)) {
+        report.warn(Fault::new(&node.place, &join(path, key), ignored_keys::REGISTERS_SERVICE));
+    }
+}
+
+fn truth(node: &Node) -> bool {
+    python_truth(&node.value())
+}
+
+/// A section of a custom method has a name of the operator's choice.
+fn is_users_own(path: &str, node: &Node) -> bool {
+    matches!(path, "bootstrap" | "postgresql") && node.get("command").is_some()
+}
+
+fn names(path: &str) -> Vec<(String, Use)> {
+    if path.starts_with("postgresql.authentication.") {
+        let keywords = ["username", "password"].into_iter().chain(crate::config::LIBPQ_KEYWORDS);
+        return keywords.map(|name| (name.to_string(), Use::Read)).collect();
+    }
+    let rows = ROWS.iter().filter(|(section, ..)| *section == path);
+    let read = rows
+        .flat_map(|(_, usage, names)| names.split_whitespace().map(|n| (n.to_string(), *usage)));
+    read.chain(ignored_keys::keys(path).map(|name| (name.to_string(), Use::Unused))).collect()
+}
+
+fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
+    let known = known.iter().map(|(name, _)| name.as_str());
+    match path {
+        "" => at_the_top(key, known),
+        "postgresql" => nearest(key, known, "put it below `parameters` if PostgreSQL has it"),
+        _ => sentence(key, known),
+    }
+}
+
+/// As [`sentence`], of a key at the top of a configuration: it may stand a level too high.
+pub fn at_the_top<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
+    if DYNAMIC.contains(&without_role(key)) {
+        return "has no effect here; put it below `postgresql`".to_string();
+    }
+    sentence(key, known)
+}
+
+/// The warning of a key that is none of the `known` ones, with the nearest of them.
+pub fn sentence<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
+    nearest(key, known, "remove it")
+}
+
+/// The same, with the `remedy` where none of them is near.
+fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) -> String {
+    let scored = known.map(|name| (strsim::jaro_winkler(key, name), name));
+    let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.8);
+    match nearest {
+        Some((_, name)) => format!("is unknown and has no effect; did you mean `{name}`?"),
+        None => format!("is unknown and has no effect; {remedy}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    fn warnings(text: &str) -> Vec<String> {
+        let report = Report::default();
+        let node = crate::config::parse::yaml::parse(&Arc::from("f"), text, &report).expect("YAML");
+        check(&node, &report);
+        report.finish().1.iter().map(Fault::to_string).collect()
+    }
+
+    #[test]
+    fn a_misspelt_key_gets_the_nearest_name_and_its_line() {
+        let found = warnings("scope: a\npostgresql:\n  data_dri: /x\n  xyzzy: 1\n");
+        let expected = [
+            "f:3: postgresql.data_dri: is unknown and has no effect; did you mean `data_dir`?",
+            "f:4: postgresql.xyzzy: is unknown and has no effect; \
+             put it below `parameters` if PostgreSQL has it",
+        ];
+        assert_eq!(found, expected);
+    }
+
+    /// Operators who removed them went without. Source: patroni/patroni#1147, patroni/patroni#1703.
+    #[test]
+    fn a_key_that_stands_a_level_too_high_is_sent_to_its_place() {
+        let text = "pg_hba: [x]\npostgresql: {max_connections: 9}\nwatchdog: {xyzzy: 1}\n";
+        let found = warnings(text);
+        let places = ["below `postgresql`", "below `parameters`", "remove it"];
+        assert_eq!(found.len(), 3);
+        assert!(found.iter().zip(places).all(|(said, place)| said.contains(place)), "{found:?}");
+    }
+
+    #[test]
+    fn other_stores_are_accepted_and_unused() {
+        let found = warnings("etcd3:\n  hosts: [a]\nthread_pool_size: 7\n");
+        assert!(found[0].starts_with("f:1: etcd3: is accepted and unused"));
+        assert!(found[1].starts_with("f:3: thread_pool_size: is Patroni's"));
+    }
+
+    /// Spec: CK-7.
+    #[test]
+    fn clients_that_asked_consul_for_the_primary_are_spoken_of() {
+        let found = warnings("consul:\n  host: a\n  register_service: true\n");
+        let named = found.iter().find(|said| said.starts_with("f:3: consul.register_service: "));
+        assert!(named.is_some_and(|said| said.contains("GET /primary")), "{found:?}");
+        assert_eq!(warnings("consul:\n  register_service: false\n").len(), 1);
+    }
+
+    #[test]
+    fn users_own_keys_are_left_alone() {
+        let text = "tags: {any: 1}\nbootstrap:\n  dcs: {x: 1}\n  pitr: {command: c, a: b}\n\
+                    postgresql:\n  parameters: {a.b: c}\n  wal_e: {command: x}\n";
+        assert_eq!(warnings(text), Vec::<String>::new());
+    }
+}

@@ -1,0 +1,275 @@
+//! YAML as a tree in which every value has the place where it was written.
+//!
+//! Patroni's reader takes YAML 1.1 (`on` is true, `0755` is octal where a number is wanted, the
+//! last of two equal keys wins), so this one does too.
+use std::fmt;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+use serde_saphyr::{Location, Spanned};
+
+use super::diagnostics::{Fault, Place, Report};
+use super::tree::{Kind, Node, join};
+use crate::problem::Problem;
+
+/// Reads one YAML text. `Err` when it is not YAML; doubled keys are warnings.
+pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fault> {
+    let whole = Place::new(source, None);
+    if text.trim().is_empty() {
+        return Err(Fault::new(
+            &whole,
+            "",
+            "the configuration is empty; write at least scope, name, restapi and raft",
+        ));
+    }
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! { max_depth: 64 },
+        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
+        legacy_octal_numbers: true,
+        non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::PassThrough,
+        with_snippet: false,
+    };
+    match serde_saphyr::from_str_with_options::<Spanned<Raw>>(text, options) {
+        Ok(raw) => Ok(Placer { source, text, report }.node(raw, "")),
+        Err(error) => {
+            let line = error.location().and_then(|at| usize::try_from(at.line()).ok());
+            let text = error.to_string();
+            let first = text.lines().next().unwrap_or_default();
+            // What follows is for programmers.
+            let said = first.split("; use ").next().unwrap_or_default();
+            Err(Fault::new(
+                &Place::new(source, line.filter(|n| *n > 0)),
+                "",
+                format!("this is not YAML: {said}; mend it there or just above"),
+            ))
+        }
+    }
+}
+
+/// One YAML text as a value, read as the file is: numbers that begin with a zero stay as written.
+/// An empty one is null.
+///
+/// # Errors
+/// It is not YAML.
+pub fn value(text: &str) -> Result<Value, Problem> {
+    if text.trim().is_empty() {
+        return Ok(Value::Null);
+    }
+    let report = Report::default();
+    let node = parse(&Arc::from("YAML"), text, &report).map_err(|fault| fault.to_string())?;
+    Ok(node.value())
+}
+
+type RawPair = (Spanned<String>, Spanned<Raw>);
+
+/// Turns the parser's spans into places, and scalars into what Patroni's reader makes of them.
+struct Placer<'a> {
+    source: &'a Arc<str>,
+    text: &'a str,
+    report: &'a Report,
+}
+
+impl Placer<'_> {
+    fn node(&self, raw: Spanned<Raw>, path: &str) -> Node {
+        let kind = match raw.value {
+            Raw::Scalar(value) => Kind::Scalar(as_yaml_1_1(value, self.spelling(&raw.defined))),
+            Raw::Infinite => {
+                Kind::Scalar(Value::from(self.spelling(&raw.defined).unwrap_or_default().trim()))
+            }
+            Raw::List(items) => {
+                Kind::List(items.into_iter().map(|item| self.node(item, path)).collect())
+            }
+            Raw::Map(pairs) => Kind::Map(self.entries(pairs, path)),
+        };
+        Node { place: Place::new(self.source, line_of(&raw.referenced)), kind }
+    }
+
+    /// The entries of a map, each at the line of its key; the last of equal keys counts.
+    fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Vec<(String, Node)> {
+        let mut entries: Vec<(String, Node)> = Vec::new();
+        for (key, value) in pairs {
+            let here = join(path, &key.value);
+            let written = self.spelling(&value.defined).unwrap_or_default().trim();
+            let mut node = self.node(value, &here);
+            node.place.line = line_of(&key.referenced);
+            self.check(&key.defined, &node, &here);
+            self.check_cut(&key.defined, &node, &here);
+            self.check_number(written, &node, &here);
+            match entries.iter_mut().find(|(k, _)| *k == key.value) {
+                Some((_, old)) => {
+                    let message = "this key stands here a second time and the last one counts; \
+                                   remove one of the two";
+                    self.report.warn(Fault::new(&node.place, &here, message));
+                    *old = node;
+                }
+                None => entries.push((key.value, node)),
+            }
+        }
+        entries
+    }
+
+    /// Reports a value that is another one than was written: a password would be wrong, or none.
+    fn check(&self, key: &Location, node: &Node, path: &str) {
+        let Kind::Scalar(value) = &node.kind else { return };
+        let is_tag = |text: &str| text.starts_with('!') && !text.starts_with("!!");
+        if self.behind(key).is_some_and(is_tag) {
+            let message = "begins with `!`, which YAML takes for the type of what follows, and not for \
+                           text: put it between quotes (Surus decrypts no `!vault`)";
+            self.report.fault(Fault::new(&node.place, path, message));
+        }
+        if value.as_str().is_some_and(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
+            let message =
+                "holds characters that are not UTF-8 and cannot be read: save the file as UTF-8";
+            self.report.warn(Fault::new(&node.place, path, message));
+        }
+    }
+
+    /// Reports a password or a name that YAML takes for a number and alters: `1.10` is `1.1`, as in Patroni.
+    fn check_number(&self, written: &str, node: &Node, path: &str) {
+        let Kind::Scalar(Value::Number(number)) = &node.kind else { return };
+        let is_text = path.contains("password") || path.ends_with("name") || path == "scope";
+        if is_text && !written.is_empty() && number.to_string() != written {
+            let message = "is a number for YAML, and not what is written: put it between quotes";
+            self.report.warn(Fault::new(&node.place, path, message));
+        }
+    }
+
+    /// Reports a password that YAML takes for a comment or an anchor, or of which it takes the end so. A comment that is
+    /// meant as one begins with a blank.
+    fn check_cut(&self, key: &Location, node: &Node, path: &str) {
+        let left: &str = match &node.kind {
+            Kind::Scalar(Value::Null) => "",
+            Kind::Scalar(Value::String(text)) => text,
+            _ => return,
+        };
+        let is_other = |end: &&str| path.ends_with(*end);
+        let is_password =
+            path.contains("password") && !["_file", "password_encryption"].iter().any(is_other);
+        let behind = self.behind(key).and_then(|text| text.strip_prefix(left)).unwrap_or_default();
+        let behind = behind.trim_start_matches([' ', '\t']);
+        let comment = behind.strip_prefix('#').and_then(|text| text.chars().next());
+        let is_cut = comment.is_some_and(|first| !first.is_whitespace())
+            || left.is_empty() && behind.starts_with('&');
+        if is_password && is_cut {
+            let message = "is only a part of what is written, or none: for YAML a comment begins at `#`, and a mark at \
+                           `&`; put it between quotes";
+            self.report.warn(Fault::new(&node.place, path, message));
+        }
+    }
+
+    /// The text behind a key and its colon.
+    fn behind(&self, key: &Location) -> Option<&str> {
+        let start = usize::try_from(key.span().byte_offset()?).ok()?;
+        let (_, value) = self.text.get(start..)?.split_once(':')?;
+        Some(value.trim_start_matches([' ', '\t']))
+    }
+
+    /// The spelling of a scalar in the text.
+    fn spelling(&self, at: &Location) -> Option<&str> {
+        let start = usize::try_from(at.span().byte_offset()?).ok()?;
+        let length = usize::try_from(at.span().byte_len()?).ok()?;
+        self.text.get(start..start.checked_add(length)?)
+    }
+}
+
+fn line_of(at: &Location) -> Option<usize> {
+    usize::try_from(at.line()).ok().filter(|line| *line > 0)
+}
+
+/// Takes back what the parser reads as more than Patroni's does: `y` and `n`, `0o17`, `1e3` and
+/// `1.5e3` are words there. Digits behind a zero stay as written, so that a password keeps its
+/// zeros; a reader that wants a number of them reads it as octal.
+fn as_yaml_1_1(value: Value, spelling: Option<&str>) -> Value {
+    let Some(word) = spelling.map(str::trim).filter(|word| !word.is_empty()) else { return value };
+    let exponent = word.to_lowercase().split_once('e').map(|(_, power)| power.to_string());
+    let signed = exponent.is_none_or(|power| power.starts_with(['+', '-']));
+    let is_word = match &value {
+        Value::Bool(_) => word.len() == 1,
+        Value::Number(number) if number.is_f64() => !word.contains('.') || !signed,
+        Value::Number(_) => {
+            let digits = word.trim_start_matches(['+', '-']);
+            let leading_zero = digits.starts_with('0') && digits.len() > 1 && !digits.contains('x');
+            leading_zero && !digits.contains('b')
+        }
+        _ => false,
+    };
+    if is_word { Value::from(word) } else { value }
+}
+
+/// The parser's output, before places are worked out.
+enum Raw {
+    Scalar(Value),
+    /// `.inf`, or a number too large for any: a word for Patroni's reader, as `12e345` in a password.
+    Infinite,
+    List(Vec<Spanned<Raw>>),
+    Map(Vec<RawPair>),
+}
+
+impl<'de> Deserialize<'de> for Raw {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Raw, D::Error> {
+        deserializer.deserialize_any(RawVisitor)
+    }
+}
+
+struct RawVisitor;
+
+impl<'de> Visitor<'de> for RawVisitor {
+    type Value = Raw;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Raw, E> {
+        Ok(Raw::Scalar(Value::Null))
+    }
+
+    fn visit_none<E>(self) -> Result<Raw, E> {
+        Ok(Raw::Scalar(Value::Null))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Raw, E> {
+        Ok(Raw::Scalar(value.into()))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Raw, E> {
+        Ok(Raw::Scalar(value.into()))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Raw, E> {
+        Ok(Raw::Scalar(value.into()))
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Raw, E> {
+        let number = serde_json::Number::from_f64(value);
+        Ok(number.map_or(Raw::Infinite, |number| Raw::Scalar(Value::Number(number))))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Raw, E> {
+        Ok(Raw::Scalar(value.into()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Raw, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = seq.next_element()? {
+            items.push(item);
+        }
+        Ok(Raw::List(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Raw, A::Error> {
+        let mut pairs = Vec::new();
+        while let Some(pair) = map.next_entry()? {
+            pairs.push(pair);
+            if pairs.len() > 100_000 {
+                return Err(A::Error::custom("a map of more than 100000 keys"));
+            }
+        }
+        Ok(Raw::Map(pairs))
+    }
+}
+
+#[cfg(test)]
+mod tests;

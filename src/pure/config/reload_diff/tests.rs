@@ -1,0 +1,128 @@
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::*;
+use crate::config::load;
+
+const FILE: &str = "
+scope: batman
+name: n1
+log: {level: INFO}
+restapi: {listen: '10.0.0.1:8008', authentication: {username: a, password: old-rest}}
+raft: {data_dir: /d, self_addr: '10.0.0.1:2380', password: old-raft}
+postgresql:
+  listen: 10.0.0.1:5432
+  data_dir: /data
+  authentication:
+    superuser: {username: postgres, password: old-super}
+    replication: {username: rep, password: old-repl}
+";
+
+fn read(text: &str) -> Config {
+    load(Path::new("f"), text, &BTreeMap::new()).expect("a good file")
+}
+
+fn changed(from: &str, to: &str) -> (Config, Change) {
+    change(&read(FILE), read(&FILE.replace(from, to)))
+}
+
+#[test]
+fn a_reload_says_per_key_what_becomes_of_it() {
+    assert_eq!(changed("", "").1.to_string(), "nothing in it has changed");
+    let told = |from: &str, to: &str| changed(from, to).1.to_string();
+    assert_eq!(told("INFO", "DEBUG"), "in force: log.level");
+    assert_eq!(told("old-super", "x"), "in force: postgresql.authentication.superuser");
+    assert_eq!(told("old-raft", "x"), "in force: raft.password");
+    assert_eq!(told(", password: old-raft", ""), "needs a restart of Surus: raft.password");
+    assert_eq!(
+        told("10.0.0.1:5432", "10.0.0.1:6432"),
+        "needs a restart of PostgreSQL: postgresql.listen, postgresql.connect_address"
+    );
+    // Source: patroni/patroni#404, patroni/patroni#1540.
+    assert_eq!(
+        told("name: n1", "name: n1\nbootstrap: {dcs: {ttl: 30}}"),
+        "changes no cluster that exists (`surus ctl edit-config` does): bootstrap"
+    );
+}
+
+/// A change of one of them stops nothing.
+#[test]
+fn what_a_reload_can_bring_into_force_waits_for_no_restart() {
+    for (line, key) in [
+        ("tags: {nofailover: true}", "tags"),
+        ("watchdog: {device: /dev/other}", "watchdog.device"),
+        ("watchdog: {safety_margin: 9}", "watchdog.safety_margin"),
+        ("  callbacks: {on_stop: script}", "postgresql.callbacks"),
+        ("  pre_promote: script", "postgresql.pre_promote"),
+        ("  parameters: {work_mem: 9MB}", "postgresql.parameters"),
+        ("  pg_hba: [local all all trust]", "postgresql.pg_hba"),
+        ("  use_pg_rewind: true", "postgresql.use_pg_rewind"),
+    ] {
+        let (_, change) = change(&read(FILE), read(&format!("{FILE}{line}\n")));
+        assert_eq!(change.to_string(), format!("in force: {key}"));
+    }
+    let (config, change) = changed("8008'", "8008', allowlist: [10.0.0.9]");
+    assert_eq!(change.to_string(), "in force: restapi.allowlist");
+    assert_eq!(config.restapi.allowlist, ["10.0.0.9"]);
+}
+
+#[test]
+fn what_waits_for_a_restart_of_surus_keeps_its_old_value() {
+    let (config, change) = changed("/d,", "/elsewhere,");
+    assert_eq!(config.raft.data_dir, Path::new("/d"));
+    assert_eq!(change.pending(), ["needs a restart of Surus: raft.data_dir"]);
+    let (config, _) = changed("n1", "n2");
+    assert_eq!(config.name, "n1");
+    let (config, _) = changed("batman", "robin");
+    assert_eq!(config.scope, "batman");
+    let (config, _) = changed("/data", "/elsewhere");
+    assert_eq!(config.postgresql.expect("the section").data_dir, Path::new("/data"));
+    let witness = &FILE[..FILE.find("postgresql:").expect("it has the section")];
+    let (config, change) = change_of(FILE, witness);
+    assert!(config.postgresql.is_some());
+    assert_eq!(change.to_string(), "needs a restart of Surus: postgresql");
+}
+
+/// Part of the daemon would go by it: the others would look for a node where it does not listen yet.
+#[test]
+fn nothing_that_waits_for_a_restart_of_surus_is_new() {
+    for (from, to, key) in [
+        ("name: n1", "name: n1\nnamespace: /other", "namespace"),
+        ("name: n1", "name: n1\nsecurity: {remote_commands: refuse}", "security.remote_commands"),
+        ("'10.0.0.1:2380'", "'10.0.0.9:2380', bind_addr: '10.0.0.1:2380'", "raft.self_addr"),
+        ("self_addr", "bind_addr: '*:2380', self_addr", "raft.bind_addr"),
+        ("self_addr", "partner_addrs: ['10.0.0.2:2380'], self_addr", "raft.partner_addrs"),
+        ("self_addr", "voters_max: 3, self_addr", "raft.voters_max"),
+        ("self_addr", "insecure: true, self_addr", "raft.insecure"),
+        (", password: old-raft", "", "raft.password"),
+        ("  data_dir", "  bin_dir: /bin\n  data_dir", "postgresql.bin_dir"),
+        ("  data_dir", "  config_dir: /etc\n  data_dir", "postgresql.config_dir"),
+    ] {
+        let (config, told) = changed(from, to);
+        assert_eq!(told.to_string(), format!("needs a restart of Surus: {key}"));
+        let left = change(&read(FILE), config).1;
+        assert_eq!(left.to_string(), "nothing in it has changed", "{key}");
+    }
+}
+
+fn change_of(old: &str, new: &str) -> (Config, Change) {
+    change(&read(old), read(new))
+}
+
+#[test]
+fn secrets_are_compared_and_never_said() {
+    for (from, to) in [("old-rest", "n"), ("old-raft", "n"), ("old-repl", "n")] {
+        let (_, change) = changed(from, to);
+        assert!(!change.0.is_empty(), "{from}");
+        assert!(!change.to_string().contains("old-"), "{change}");
+    }
+}
+
+#[test]
+fn a_value_that_turns_out_to_be_impossible_is_refused_with_its_reason() {
+    let (_, mut change) = changed("8008", "8009");
+    assert!(change.touches("restapi") && change.touches("restapi.listen"));
+    assert!(!change.touches("rest") && !change.touches("log"));
+    change.refuse("restapi.listen", "the port is in use");
+    assert_eq!(change.pending(), ["refused: restapi.listen: the port is in use"]);
+}

@@ -1,0 +1,256 @@
+//! The sections of the file that are about Surus itself: REST interface, Raft, watchdog.
+use core::net::Ipv6Addr;
+use std::path::{Path, PathBuf};
+
+use super::raft_access;
+use super::raft_tls;
+use super::rest_tls;
+use super::rest_users;
+use crate::config::parse::reader::Section;
+use crate::config::value::cidr::Network;
+use crate::config::value::host_port::is_loopback;
+use crate::config::value::scalar::parse_bool;
+use crate::config::{Credentials, Ctl, HostPort, JoinToken, Raft, RestApi, Secret, Watchdog};
+
+/// The REST interface's port where none is given.
+pub const REST_PORT: u16 = 8008;
+/// Raft's port where none is given.
+pub const RAFT_PORT: u16 = 2380;
+const VOTERS_MAX: i64 = 5;
+
+pub(crate) fn restapi(section: &Section) -> RestApi {
+    let example = "10.0.0.1:8008";
+    section.required_text("listen", example);
+    let listen = section.listening_address("listen", REST_PORT).unwrap_or_default();
+    let connect = section.address("connect_address", REST_PORT);
+    let tls = rest_tls::server(section);
+    let mut headers = section.map("http_extra_headers").unwrap_or_default();
+    match section.map("https_extra_headers") {
+        Some(more) if tls.is_some() => headers.extend(more),
+        Some(_) => {
+            section.warn("https_extra_headers", "counts only where `certfile` is given, too")
+        }
+        None => {}
+    }
+    RestApi {
+        connect_address: reachable(section, connect, &listen, example),
+        listen,
+        plain_changes: rest_tls::plain_changes(section, tls.as_ref()),
+        users: rest_users::users(section, tls.as_ref()),
+        tls,
+        authentication: credentials(&section.child("authentication")),
+        http_extra_headers: headers,
+        allowlist: allowlist(section),
+        allowlist_include_members: section.flag("allowlist_include_members").unwrap_or(false),
+        server_tokens: section
+            .word("server_tokens", &["original", "minimal", "productonly"])
+            .unwrap_or_else(|| "original".into()),
+    }
+}
+
+/// Addresses, networks and names of hosts. An entry that is none of them is a fault: it would admit
+/// no client.
+fn allowlist(section: &Section) -> Vec<String> {
+    let entries = section.texts("allowlist").unwrap_or_default();
+    for entry in entries.iter().filter(|entry| entry.contains('/')) {
+        if Network::parse(entry).is_none() {
+            let message = format!(
+                "`{entry}` is no network; write 10.0.0.0/8, 10.0.0.0/255.0.0.0 or fd00::/8"
+            );
+            section.fault("allowlist", message);
+        }
+    }
+    entries
+}
+
+/// The address that others use: `connect`, else `listen`; a wildcard cannot be connected to.
+pub(crate) fn reachable(
+    section: &Section,
+    connect: Option<HostPort>,
+    listen: &HostPort,
+    example: &str,
+) -> HostPort {
+    let address = connect.unwrap_or_else(|| HostPort {
+        host: listen.host.split(',').next().unwrap_or_default().trim().to_string(),
+        port: listen.port,
+    });
+    if is_wildcard(&address.host) {
+        section.fault(
+            "connect_address",
+            format!(
+                "others cannot connect to `{}`; give this host's own address, for example \
+                     `connect_address: {example}`",
+                address.host
+            ),
+        );
+    }
+    address
+}
+
+fn is_wildcard(host: &str) -> bool {
+    matches!(host, "*" | "0.0.0.0" | "::" | "0")
+}
+
+fn credentials(section: &Section) -> Option<Credentials> {
+    if !section.present() {
+        return None;
+    }
+    let username = section.required_text("username", "admin");
+    let password = Some(Secret(section.required_text("password", "secret")));
+    Some(Credentials { username, password })
+}
+
+pub(crate) fn ctl(section: &Section, restapi: &RestApi) -> Ctl {
+    let own = section.child("authentication");
+    let own = if own.has_values() { credentials(&own) } else { None };
+    Ctl {
+        authentication: own.or_else(|| restapi.authentication.clone()),
+        tls: rest_tls::client(section, restapi.tls.as_ref()),
+    }
+}
+
+pub(crate) fn raft(section: &Section) -> Raft {
+    let data_dir = section.required_text("data_dir", "/var/lib/surus");
+    section.required_text("self_addr", "10.0.0.1:2380");
+    let self_addr = section.address("self_addr", RAFT_PORT).unwrap_or_default();
+    if is_wildcard(&self_addr.host) {
+        let message = "others cannot connect to a wildcard; give this host's own address here \
+                       and the wildcard as bind_addr";
+        section.fault("self_addr", message);
+    }
+    let voters_max = section.integer("voters_max", None, 1).unwrap_or(VOTERS_MAX);
+    let raft = Raft {
+        data_dir: PathBuf::from(data_dir),
+        bind_addr: section
+            .listening_address("bind_addr", RAFT_PORT)
+            .unwrap_or_else(|| self_addr.clone()),
+        partner_addrs: partners(section, &self_addr),
+        self_addr,
+        password: section.secret("password"),
+        password_previous: section.secret("password_previous"),
+        token: token(section),
+        token_file: section.filled_path("token_file"),
+        insecure: section.flag("insecure").unwrap_or(false),
+        voters_max: usize::try_from(voters_max).unwrap_or(VOTERS_MAX as usize),
+        tls: raft_tls::read(&section.child("tls")),
+    };
+    raft_access::check(section, &raft);
+    raft
+}
+
+fn token(section: &Section) -> Option<JoinToken> {
+    let text = section.filled_text("token")?;
+    JoinToken::parse(&text).map_err(|why| section.fault("token", why.to_string())).ok()
+}
+
+/// The other members' addresses; oneself among them is dropped, a doubled one counts once.
+fn partners(section: &Section, self_addr: &HostPort) -> Vec<HostPort> {
+    let mut partners: Vec<HostPort> = Vec::new();
+    for text in section.texts("partner_addrs").unwrap_or_default() {
+        match section.parsed_address("partner_addrs", &text, RAFT_PORT) {
+            Some(address) if address.is_same(self_addr) => section.warn(
+                "partner_addrs",
+                format!("`{text}` is this node itself (self_addr) and is left out; remove it"),
+            ),
+            Some(address) if !partners.iter().any(|known| known.is_same(&address)) => {
+                partners.push(address);
+            }
+            _ => {}
+        }
+    }
+    partners
+}
+
+pub(crate) fn watchdog(section: &Section) -> Watchdog {
+    Watchdog {
+        mode: watchdog_mode(section),
+        driver: section.word("driver", &["default", "testing"]).unwrap_or_else(|| "default".into()),
+        device: section.filled_path("device").unwrap_or_else(|| "/dev/watchdog".into()),
+        safety_margin_s: section.integer("safety_margin", Some("s"), -1),
+    }
+}
+
+/// `off` without quotes is YAML's false.
+fn watchdog_mode(section: &Section) -> String {
+    let Some(node) = section.filled("mode") else { return "automatic".into() };
+    let value = node.value();
+    if parse_bool(&value) == Some(false) {
+        return "off".into();
+    }
+    let mode = match value.as_str().unwrap_or_default().to_lowercase().as_str() {
+        "disable" | "disabled" => "off",
+        "auto" | "automatic" => "automatic",
+        "require" | "required" => "required",
+        _ => {
+            section.fault("mode", "must be one of off, automatic, required");
+            "off"
+        }
+    };
+    mode.to_string()
+}
+
+/// Warns when this node is only reachable from its own host though others are named.
+pub(crate) fn check_loopback(section: &Section, key: &str, host: &str, raft: &Raft) {
+    let others = raft.partner_addrs.iter().find(|partner| !is_loopback(&partner.host));
+    if let Some(other) = others.filter(|_| is_loopback(host)) {
+        section.warn(
+            key,
+            format!(
+                "`{host}` is reachable from this host only, but raft.partner_addrs names \
+                     {other}; give the address by which it can reach this node"
+            ),
+        );
+    }
+}
+
+/// Addresses for PostgreSQL's listen_addresses and its port, from `h1,h2:port`.
+pub(crate) fn listen(section: &Section, key: &str) -> (String, u16) {
+    let none = (String::new(), 5432);
+    let Some(text) = section.text(key) else { return none };
+    let mut items: Vec<&str> =
+        text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+    let last = items.pop().unwrap_or_default();
+    let Some(HostPort { host, port }) = section.parsed_listening(key, last, 5432) else {
+        return none;
+    };
+    let others = items.iter().map(|item| earlier_host(section, key, item, port));
+    (others.chain([host]).collect::<Vec<_>>().join(","), port)
+}
+
+/// One of several addresses before the last one, whose `port` is that of all.
+fn earlier_host(section: &Section, key: &str, item: &str, port: u16) -> String {
+    if item.parse::<Ipv6Addr>().is_ok() {
+        return item.to_owned();
+    }
+    let Some(address) = section.parsed_address(key, item, port) else { return String::new() };
+    if address.port != port {
+        let message = format!(
+            "`{item}` has another port than {port}, that of the last address: PostgreSQL listens \
+             on one; write it once, at the end"
+        );
+        section.fault(key, message);
+    }
+    address.host
+}
+
+/// Refuses a data directory that lies where it cannot, by its path.
+pub(crate) fn check_directories(postgresql: &Section, data_dir: &Path, raft_dir: &Path) {
+    if let Some(message) = overlap(data_dir, raft_dir) {
+        postgresql.fault("data_dir", message);
+    }
+}
+
+/// The end of a sentence about a data directory that cannot lie there; `None`: it can. It is emptied before a copy and
+/// belongs to PostgreSQL: ours must not lie in it. Nor may it lie in one of ours, which the daemon clears of what is
+/// not its own.
+pub fn overlap(data_dir: &Path, raft_dir: &Path) -> Option<&'static str> {
+    if raft_dir.starts_with(data_dir) && !data_dir.as_os_str().is_empty() {
+        return Some("holds raft.data_dir, or is it; name a directory of its own for each");
+    }
+    let is_in = |own: &str| data_dir.starts_with(raft_dir.join(own));
+    let is_ours = ["backup", "journal", "log", "postgresql"].into_iter().any(is_in);
+    is_ours.then_some("is where Surus keeps its own files in raft.data_dir; name another directory")
+}
+
+#[cfg(test)]
+mod tests;

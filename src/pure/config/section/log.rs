@@ -1,0 +1,80 @@
+//! The section `log` of the file.
+use jiff::Timestamp;
+use jiff::fmt::strtime;
+use jiff::tz::TimeZone;
+use serde_json::Value;
+
+use super::{log_format, log_mode};
+use crate::config::parse::reader::Section;
+use crate::config::{Log, LogField, LogFormat};
+
+/// Patroni's bounds of a log directory.
+const LOG_FILE_SIZE_BYTES: i64 = 25_000_000;
+const LOG_FILE_NUM: i64 = 4;
+
+pub(crate) fn read(section: &Section) -> Log {
+    let kind = section.word("type", &["plain", "json"]).unwrap_or_else(|| "plain".into());
+    let is_json = kind == "json";
+    Log {
+        level: level(section).unwrap_or_else(|| "INFO".into()),
+        kind,
+        dir: section.filled_path("dir"),
+        file_size_bytes: section.integer("file_size", Some("B"), 1).unwrap_or(LOG_FILE_SIZE_BYTES)
+            as usize,
+        file_num: section.integer("file_num", None, 0).unwrap_or(LOG_FILE_NUM) as usize,
+        mode: log_mode::read(section),
+        format: log_format(section, !is_json),
+        json: json_fields(section, is_json),
+        static_fields: section.map("static_fields").unwrap_or_default(),
+        dateformat: dateformat(section),
+    }
+}
+
+/// A template that cannot be read is no reason not to start. There is a warning where it `counts`.
+fn log_format(section: &Section, counts: bool) -> LogFormat {
+    let Some(node) = section.get("format") else { return LogFormat::default() };
+    let read = match node.value() {
+        Value::String(text) => LogFormat::parse(&text),
+        _ => Err(String::from("a list, which Patroni uses with `type: json`,")),
+    };
+    read.unwrap_or_else(|part| {
+        if counts {
+            let message = format!("{part} is no field of a line: lines have Patroni's form");
+            section.warn("format", message);
+        }
+        LogFormat::default()
+    })
+}
+
+/// The same for lines of JSON.
+fn json_fields(section: &Section, counts: bool) -> Vec<(String, LogField)> {
+    let format = section.get("format").map(|node| node.value());
+    log_format::json_fields(format.as_ref()).unwrap_or_else(|part| {
+        if counts {
+            let message = format!("{part} is no field of a line: lines have Patroni's keys");
+            section.warn("format", message);
+        }
+        log_format::json_fields(None).unwrap_or_default()
+    })
+}
+
+fn dateformat(section: &Section) -> Option<String> {
+    let text = section.filled_text("dateformat")?;
+    let any = Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC);
+    let usable = strtime::format(&text, &any).inspect_err(|error| {
+        section.warn("dateformat", format!("{error}: times have Patroni's form"));
+    });
+    usable.is_ok().then_some(text)
+}
+
+/// Python's level names, the short ones included.
+fn level(section: &Section) -> Option<String> {
+    let words = ["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "NOTSET", "WARN", "FATAL"];
+    let word = section.word("level", &words)?;
+    Some(match word.as_str() {
+        "NOTSET" => "DEBUG".into(),
+        "WARN" => "WARNING".into(),
+        "FATAL" => "CRITICAL".into(),
+        _ => word,
+    })
+}

@@ -1,0 +1,56 @@
+//! `log.mode`: the permission bits of the log.
+use crate::config::parse::reader::Section;
+
+/// The bits; `None`: by the umask. `640` has lost the zero that makes it octal, and as a number would not even let its
+/// owner read: its digits are read as those of `0640`. So are those of `755`, which is too much for a number.
+pub(crate) fn read(section: &Section) -> Option<u32> {
+    let bits = section.integer("mode", None, 0)?;
+    let written = section.text("mode").unwrap_or_default();
+    let has_only = |digits: &str| written.len() == 3 && written.chars().all(|c| digits.contains(c));
+    let is_octal = has_only("046") || bits > 0o777 && has_only("01234567");
+    if is_octal && !written.starts_with('0') {
+        section.warn("mode", format!("is read as 0{written}: write the zero, too"));
+        return u32::from_str_radix(&written, 8).ok();
+    }
+    if bits > 0o777 {
+        let message = format!("`{written}` is no set of permission bits; write 0640, for example");
+        section.fault("mode", message);
+    }
+    u32::try_from(bits & 0o777).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::config::parse::diagnostics::Report;
+    use crate::config::parse::yaml;
+
+    /// `640` gave the file the mode `-w-------`, and `440` `-rw-rwx---`. Source: patroni/patroni#3122.
+    #[test]
+    fn a_mode_that_lost_its_zero_is_octal_still() {
+        let mode = |text: &str| {
+            let report = Report::default();
+            let text = format!("mode: {text}\n");
+            let node = yaml::parse(&Arc::from("f"), &text, &report).expect("YAML");
+            let bits = read(&Section::top(&node, &report));
+            let (faults, warnings) = report.finish();
+            (bits, faults.len(), warnings.len())
+        };
+        for (text, bits, warnings) in [
+            ("640", 0o640, 1),
+            ("440", 0o440, 1),
+            ("'600'", 0o600, 1),
+            ("755", 0o755, 1),
+            ("0640", 0o640, 0),
+            ("0o640", 0o640, 0),
+            ("0620", 0o620, 0),
+            ("416", 0o640, 0),
+        ] {
+            assert_eq!(mode(text), (Some(bits), 0, warnings), "{text}");
+        }
+        assert_eq!(mode("1640").1, 1, "it has a bit that no log needs");
+        assert_eq!(mode("4294967712").1, 1, "0640 and a bit that no mode has");
+    }
+}

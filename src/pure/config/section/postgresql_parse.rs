@@ -1,0 +1,261 @@
+//! The `postgresql` section: the server's addresses and directories, its accounts, the methods of
+//! copying.
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::{Map, Value};
+
+use super::account_security;
+use super::by_role;
+use super::daemon::{listen, reachable};
+use crate::config::parse::reader::Section;
+use crate::config::parse::tree::{Kind, Node};
+use crate::config::value::scalar::python_text;
+use crate::config::value::tool_options::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, command_options};
+use crate::config::{
+    BinNames, Callbacks, HostPort, PgUser, PostgresSettings, Postgresql, ReplicaMethod,
+    SERVER_NAMES,
+};
+use crate::postgres::guc::managed::{is_from_local, is_owned};
+use crate::postgres::guc::recovery::without_effect;
+
+/// The programs that copy data would need the password among their arguments.
+const KEY_PASSWORD: &str = "a key with a password cannot be read: store it without one, readable by \
+                            Surus's account only (openssl pkey -in KEY -out KEY), and remove this";
+
+/// What is said of `listen_addresses`, `port` and `cluster_name`, wherever they stand.
+pub(crate) const FROM_LOCAL: &str =
+    "has no effect: PostgreSQL gets it from `postgresql.listen` or `scope` of each node's own file";
+
+pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgresql {
+    let example = "10.0.0.1:5432";
+    section.required_text("listen", example);
+    let (listen_addresses, port) = listen(section, "listen");
+    let listening = HostPort { host: listen_addresses.clone(), port };
+    let connect = section.address("connect_address", 5432);
+    let users = section.child("authentication");
+    let service = section.text("krbsrvname").filter(|name| !name.is_empty());
+    let use_unix_socket = section.flag("use_unix_socket").unwrap_or(false);
+    let user = |role: &str, example: &str| {
+        let account = users.child(role);
+        let mut user = user(&account, example);
+        match role {
+            "superuser" => account_security::check_superuser(&account, &user, use_unix_socket),
+            _ => account_security::check_libpq_account(&account, &user),
+        }
+        // libpq has it for each connection, Patroni once for all accounts.
+        user.options.extend(service.clone().map(|name| (String::from("krbsrvname"), name)));
+        user
+    };
+    name_owned(&section.child("parameters"));
+    if section.get("use_slots").is_some() {
+        section.warn("use_slots", "has no effect here; set it in the dynamic configuration");
+    }
+    Postgresql {
+        connect_address: reachable(section, connect, &listening, example),
+        proxy_address: section.address("proxy_address", 5432),
+        listen_addresses,
+        port,
+        data_dir: absolute(section, "data_dir", true).unwrap_or_default(),
+        bin_dir: absolute(section, "bin_dir", false),
+        bin_names: bin_names(&section.child("bin_name")),
+        config_dir: absolute(section, "config_dir", false),
+        config_base_name: base_name(section),
+        database: section.text("database").unwrap_or_else(|| "postgres".into()),
+        pgpass: section.filled_path("pgpass").unwrap_or_else(|| home(env).join("pgpass")),
+        superuser: user("superuser", "postgres"),
+        replication: user("replication", "replicator"),
+        rewind: users.child("rewind").has_values().then(|| user("rewind", "rewind_user")),
+        settings: settings(section),
+        use_unix_socket,
+        custom_conf: section.filled_path("custom_conf"),
+        basebackup: command_options(section, "basebackup", &BASEBACKUP_FORBIDDEN),
+        rewind_options: command_options(section, "rewind", &REWIND_FORBIDDEN),
+        create_replica_methods: methods(section),
+        spare_methods: spare_methods(section),
+    }
+}
+
+/// With another name for the server no search would find its processes, and one that writes would not be stopped.
+fn bin_names(section: &Section) -> BinNames {
+    let programs = section.entries().iter().map(|(program, _)| program.clone());
+    let named = programs.filter_map(|program| Some((section.filled_text(&program)?, program)));
+    let names = BinNames(named.map(|(name, program)| (program, name)).collect());
+    let server = names.of("postgres").rsplit('/').next().unwrap_or_default();
+    if !SERVER_NAMES.contains(&server) {
+        let message = "Surus knows the server's processes by these names";
+        let known = SERVER_NAMES.join(", ");
+        section.fault("postgres", format!("must be one of {known}: {message}"));
+    }
+    names
+}
+
+/// The name of postgresql.conf without its ending.
+fn base_name(section: &Section) -> String {
+    let key = "config_base_name";
+    let name = section.filled_text(key).unwrap_or_else(|| "postgresql".into());
+    if name.contains('/') {
+        section.fault(key, format!("`{name}` is a path; its directory belongs into `config_dir`"));
+    }
+    name
+}
+
+/// A parameter that must agree on all nodes has no effect in one node's file.
+fn name_owned(parameters: &Section) {
+    for (name, _) in parameters.entries().iter().filter(|(name, _)| is_owned(name)) {
+        let message = "has no effect here, because it must agree on all nodes; set it in the \
+                       dynamic configuration (bootstrap.dcs before the first start)";
+        parameters.warn(name, if is_from_local(name) { FROM_LOCAL } else { message });
+    }
+}
+
+fn home(env: &BTreeMap<String, String>) -> PathBuf {
+    PathBuf::from(env.get("HOME").filter(|home| !home.is_empty()).map_or("/", String::as_str))
+}
+
+fn absolute(section: &Section, key: &str, required: bool) -> Option<PathBuf> {
+    if required {
+        section.required_text(key, "/var/lib/postgresql/data");
+    }
+    let path = section.filled_path(key)?;
+    if !path.is_absolute() {
+        let shown = path.display();
+        section.fault(key, format!("`{shown}` is a relative path; write it from the root"));
+    }
+    // With a slash at its end a link would be taken for the directory that it leads to.
+    Some(path.components().collect())
+}
+
+fn user(section: &Section, example: &str) -> PgUser {
+    let keywords = crate::config::LIBPQ_KEYWORDS.into_iter();
+    if section.text("password").is_some_and(|text| text.contains(['\n', '\r', '\0'])) {
+        section.fault("password", "must not hold line ends; the password file cannot carry them");
+    }
+    if section.filled_text("sslpassword").is_some() {
+        section.fault("sslpassword", KEY_PASSWORD);
+    }
+    let options: Vec<(String, String)> =
+        keywords.filter_map(|k| Some((k.to_string(), section.text(k)?))).collect();
+    account_security::check_restrictions(section);
+    PgUser {
+        username: section.required_text("username", example),
+        // An empty one is none: initdb refuses it.
+        password: section.secret("password"),
+        options,
+    }
+}
+
+/// The keys that may stand in the local file and in the dynamic configuration alike.
+pub(crate) fn settings(section: &Section) -> PostgresSettings {
+    let callbacks = section.child("callbacks");
+    PostgresSettings {
+        parameters: parameters(section),
+        pg_hba: section.lines("pg_hba").filter(|lines| !lines.is_empty()),
+        pg_ident: section.lines("pg_ident").filter(|lines| !lines.is_empty()),
+        for_primary: by_role::read(section, "primary"),
+        for_replica: by_role::read(section, "replica"),
+        for_standby_leader: by_role::read(section, "standby_leader"),
+        recovery_conf: recovery_conf(section),
+        use_pg_rewind: section.flag("use_pg_rewind"),
+        use_slots: section.flag("use_slots"),
+        remove_data_directory_on_rewind_failure: section
+            .flag("remove_data_directory_on_rewind_failure"),
+        remove_data_directory_on_diverged_timelines: section
+            .flag("remove_data_directory_on_diverged_timelines"),
+        callbacks: Callbacks {
+            on_start: command(&callbacks, "on_start"),
+            on_stop: command(&callbacks, "on_stop"),
+            on_restart: command(&callbacks, "on_restart"),
+            on_reload: command(&callbacks, "on_reload"),
+            on_role_change: command(&callbacks, "on_role_change"),
+        },
+        callbacks_wait: section
+            .word("callbacks_mode", &["kill", "queue"])
+            .map(|mode| mode == "queue"),
+        pre_promote: command(section, "pre_promote"),
+        before_stop: command(section, "before_stop"),
+        pg_ctl_timeout: section
+            .integer("pg_ctl_timeout", Some("s"), 0)
+            .and_then(|seconds| u64::try_from(seconds).ok()),
+    }
+}
+
+fn recovery_conf(section: &Section) -> Map<String, Value> {
+    let all = section.map("recovery_conf").unwrap_or_default();
+    for name in all.keys() {
+        if let Some(why) = without_effect(name) {
+            section.child("recovery_conf").warn(name, why);
+        }
+    }
+    all
+}
+
+/// The parameters, each once: PostgreSQL takes their names in any case. Of two spellings the last one counts.
+fn parameters(section: &Section) -> Map<String, Value> {
+    let mut all = section.map("parameters").unwrap_or_default();
+    let names: Vec<String> = all.keys().cloned().collect();
+    for (at, name) in names.iter().enumerate() {
+        let later = names[at + 1..].iter().find(|later| later.eq_ignore_ascii_case(name));
+        if let Some(later) = later {
+            let text = format!("has no effect beside `{later}`, the same name for PostgreSQL");
+            section.child("parameters").warn(name, text);
+            all.shift_remove(name);
+        }
+    }
+    all
+}
+
+/// A command line that can be split into words as a shell would.
+pub(crate) fn command(section: &Section, key: &str) -> Option<String> {
+    let text = section.text(key).filter(|text| !text.trim().is_empty())?;
+    if crate::config::command_words(&text).is_none() {
+        section.fault(key, "is not a command line; close the quote that is open");
+    }
+    Some(text)
+}
+
+/// The methods to make a replica, in order; `basebackup` unless any is named.
+fn methods(section: &Section) -> Vec<ReplicaMethod> {
+    let names = section
+        .texts("create_replica_methods")
+        .or_else(|| section.texts("create_replica_method"))
+        .filter(|names| !names.is_empty())
+        .unwrap_or_else(|| vec!["basebackup".into()]);
+    names.into_iter().map(|name| method(section, name)).collect()
+}
+
+/// Every section that has a command of its own.
+fn spare_methods(section: &Section) -> Vec<ReplicaMethod> {
+    let has_command = |(key, node): &&(String, Node)| {
+        key != "basebackup" && matches!(node.kind, Kind::Map(_)) && node.get("command").is_some()
+    };
+    let spare = section.entries().iter().filter(has_command);
+    spare.map(|(key, _)| method(section, key.clone())).collect()
+}
+
+fn method(section: &Section, name: String) -> ReplicaMethod {
+    if name == "basebackup" {
+        return ReplicaMethod { name, ..ReplicaMethod::default() };
+    }
+    if section.get(&name).is_some() && !is_map(section, &name) {
+        section.fault(&name, "must be a map: `command` and the method's own keys");
+        return ReplicaMethod { name, ..ReplicaMethod::default() };
+    }
+    let own = section.child(&name);
+    let told = |key: &str| !["command", "keep_existing_recovery_conf"].contains(&key);
+    let extra = own.entries().iter().filter(|(key, _)| told(key));
+    ReplicaMethod {
+        command: command(&own, "command").unwrap_or_else(|| name.clone()),
+        keep_data: own.truthy("keep_data"),
+        no_params: own.truthy("no_params"),
+        no_leader: own.truthy("no_leader") || own.truthy("no_master"),
+        keep_existing_recovery_conf: own.truthy("keep_existing_recovery_conf"),
+        extra: extra.map(|(key, node)| (key.clone(), python_text(&node.value()))).collect(),
+        name,
+    }
+}
+
+/// True when a key holds a map, for sections with free names.
+pub(crate) fn is_map(section: &Section, key: &str) -> bool {
+    section.get(key).is_some_and(|node| matches!(node.kind, Kind::Map(_)))
+}

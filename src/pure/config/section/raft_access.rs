@@ -1,0 +1,87 @@
+//! Access to Raft's port (SEC-5): a peer that speaks Raft may change everything, so a missing
+//! password is a fault where others can connect.
+use crate::config::Raft;
+use crate::config::parse::reader::Section;
+use crate::config::value::host_port::is_loopback;
+
+/// Shorter passwords can be guessed.
+const PASSWORD_CHARS_MIN: usize = 16;
+
+/// The peers that may connect to Raft's port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerAccess {
+    /// Peers that know `raft.password`.
+    Password,
+    /// Processes of this host: there is no password, and all addresses are loopback addresses.
+    Loopback,
+    /// Peers that the log lets in: there is no password, and no partner is named, or an address is no
+    /// loopback address, or this node joins by a token.
+    Members,
+    /// Any peer: `raft.insecure`.
+    Insecure,
+}
+
+impl Raft {
+    /// The access that this section grants. A password always counts; a file that names other hosts
+    /// without one is a fault, and admits no peer.
+    pub fn access(&self) -> PeerAccess {
+        let hosts = self.partner_addrs.iter().chain([&self.self_addr, &self.bind_addr]);
+        match () {
+            () if self.password.is_some() => PeerAccess::Password,
+            () if self.has_token() => PeerAccess::Members,
+            () if self.insecure => PeerAccess::Insecure,
+            () if self.partner_addrs.is_empty() => PeerAccess::Members,
+            () if hosts.into_iter().all(|addr| is_loopback(&addr.host)) => PeerAccess::Loopback,
+            () => PeerAccess::Members,
+        }
+    }
+
+    fn has_token(&self) -> bool {
+        self.token.is_some() || self.token_file.is_some()
+    }
+}
+
+/// Reports faults and warnings about the access.
+pub(crate) fn check(section: &Section, raft: &Raft) {
+    if raft.password.is_some() && raft.has_token() {
+        let key = if raft.token.is_some() { "token" } else { "token_file" };
+        section.fault(key, "takes the place of raft.password: take one of the two out");
+    }
+    if raft.password.is_none() && raft.password_previous.is_some() {
+        section.warn("password_previous", "has no effect without raft.password; set that, too");
+    }
+    match raft.access() {
+        PeerAccess::Password => {
+            let length = raft.password.as_ref().map_or(0, |secret| secret.0.chars().count());
+            if length < PASSWORD_CHARS_MIN {
+                let message = format!(
+                    "is shorter than {PASSWORD_CHARS_MIN} characters and can be guessed; write a \
+                     long random word, the same on every node"
+                );
+                section.warn("password", message);
+            }
+            if raft.password_previous.is_some() {
+                let message = "is accepted as well as raft.password; take it out when all nodes \
+                               have the new one";
+                section.warn("password_previous", message);
+            }
+        }
+        PeerAccess::Insecure => section.warn(
+            "insecure",
+            "lets everybody who reaches raft.bind_addr change everything, and run commands as \
+             PostgreSQL's account; give every node the same raft.password instead",
+        ),
+        PeerAccess::Loopback => section.warn(
+            "password",
+            "is missing: every account of this host can change everything; only connections from \
+             this host are accepted",
+        ),
+        PeerAccess::Members if !(raft.partner_addrs.is_empty() || raft.has_token()) => section
+            .fault(
+                "password",
+                "is missing; whoever reaches raft.bind_addr could change everything: write a long \
+             random word, the same on every node, or join by a token (`surus ctl token new`)",
+            ),
+        PeerAccess::Members => {}
+    }
+}

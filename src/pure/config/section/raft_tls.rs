@@ -1,0 +1,88 @@
+//! `raft.tls`: certificates of an authority of one's own between nodes, beside their keys (SEC-18).
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::config::Secret;
+use crate::config::parse::reader::Section;
+
+/// The certificate that this node shows to the others, and the authorities that have to have signed theirs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RaftTls {
+    /// Certificate chain in PEM, its own certificate first.
+    pub certfile: PathBuf,
+    /// The private key in PEM; it may stand in `certfile`, too.
+    pub keyfile: PathBuf,
+    /// Opens the key; `None`: it has no password.
+    pub keyfile_password: Option<Secret>,
+    /// Certificates of the authorities; `None`: the others need no certificate.
+    pub cafile: Option<PathBuf>,
+}
+
+/// A section whose values are all empty counts as absent.
+pub(crate) fn read(section: &Section) -> Option<RaftTls> {
+    let [certfile, keyfile, cafile] =
+        ["certfile", "keyfile", "cafile"].map(|key| section.filled_path(key));
+    if certfile.is_none() && (keyfile.is_some() || cafile.is_some()) {
+        let message = "is missing; name the certificate that this node shows to the others";
+        section.fault("certfile", message);
+    }
+    if certfile.is_none() && section.filled_text("keyfile_password").is_some() {
+        section.warn("keyfile_password", "has no effect without raft.tls.certfile");
+    }
+    let certfile = certfile?;
+    Some(RaftTls {
+        keyfile: keyfile.unwrap_or_else(|| certfile.clone()),
+        certfile,
+        keyfile_password: section.secret("keyfile_password"),
+        cafile,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use crate::config::{Config, load};
+
+    fn read(tls: &str) -> Result<Config, String> {
+        let text = format!(
+            "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:8008'}}\nraft:\n  data_dir: /r\n  \
+             self_addr: 127.0.0.1:2380\n  tls: {{{tls}}}\n"
+        );
+        load(Path::new("f"), &text, &Default::default()).map_err(|faults| format!("{faults:?}"))
+    }
+
+    /// Spec: SEC-18.
+    #[test]
+    fn a_node_that_asks_for_certificates_has_one() {
+        let tls = |text| read(text).expect("a good file").raft.tls;
+        let whole = tls("certfile: /c, cafile: /a").expect("it is there");
+        assert_eq!((whole.keyfile, whole.cafile), ("/c".into(), Some("/a".into())));
+        assert_eq!(tls("certfile: '', keyfile: ''"), None, "a template wrote it");
+        let told = read("cafile: /a").expect_err("it would be let in nowhere");
+        assert!(told.contains("raft.tls.certfile") && told.contains("Some(7)"), "{told}");
+    }
+
+    #[test]
+    fn security_key_without_effect_draws_a_warning() {
+        let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nctl: {insecure: true, cacert: /a}\n\
+            raft: {data_dir: /r, self_addr: 'h:2', password_previous: p, tls: {keyfile_password: p}}\n";
+        let parts = [("f".into(), text.into())];
+        let reading = crate::config::read_parts(Path::new("f"), &parts, &Default::default());
+        for key in ["ctl.cacert", "raft.password_previous", "raft.tls.keyfile_password"] {
+            let expected = format!("{key}: has no effect");
+            let warns = reading.warnings.iter().any(|it| it.to_string().contains(&expected));
+            assert!(warns, "{key}: {:?}", reading.warnings);
+        }
+    }
+
+    /// Spec: SEC-18.
+    #[test]
+    fn certificates_name_a_node_by_its_cluster() {
+        let mut config = read("").expect("a good file");
+        assert_eq!(config.uri_prefix(), "surus:s/");
+        config.namespace = "/other/".into();
+        assert_eq!(config.uri_prefix(), "surus:other/s/");
+    }
+}

@@ -1,0 +1,214 @@
+//! `restapi.users`: people and programs with a password or a certificate, and rights of their own.
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::config::parse::reader::Section;
+use crate::config::{Credentials, RestApi, Secret, ServerTls, VerifyClient, fingerprint};
+
+/// The rights of a user of the REST interface; each role may do what those before it may.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestRole {
+    /// Reads what only users may read: a whole dump, and what operators asked for.
+    #[default]
+    Viewer,
+    /// Switches over, restarts, rebuilds, pauses: everything that a colleague on call needs.
+    Operator,
+    /// Changes the configuration, which can run programs, and the membership; reads its secrets.
+    Admin,
+}
+
+/// One entry of `restapi.users`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RestUser {
+    /// Name and password; without a password it shows a certificate.
+    pub login: Credentials,
+    /// Fingerprint of that certificate, as [`fingerprint`] gives it; `None`: it has a password.
+    pub cert_sha256: Option<String>,
+    /// Its rights.
+    pub role: RestRole,
+}
+
+impl RestApi {
+    /// Everybody with a password; `restapi.authentication` is an admin.
+    pub fn logins(&self) -> impl Iterator<Item = (&Credentials, RestRole)> {
+        let first = self.authentication.iter().map(|login| (login, RestRole::Admin));
+        // A login without a password would be open to an empty one.
+        let others = self.users.iter().filter(|user| user.login.password.is_some());
+        first.chain(others.map(|user| (&user.login, user.role)))
+    }
+
+    /// There are users, by a password or a certificate: others change nothing, and see no secrets.
+    pub fn asks_for_password(&self) -> bool {
+        self.authentication.is_some() || !self.users.is_empty()
+    }
+}
+
+pub(crate) fn users(section: &Section, tls: Option<&ServerTls>) -> Vec<RestUser> {
+    let mut names: BTreeSet<String> =
+        section.child("authentication").text("username").into_iter().collect();
+    let (mut users, mut has_admin) = (Vec::new(), !names.is_empty());
+    for entry in section.items("users") {
+        let user = user(&entry);
+        has_admin |= user.role == RestRole::Admin;
+        check_certificate(&entry, &user, &users, tls);
+        if !names.insert(user.login.username.clone()) {
+            entry.fault("name", format!("`{}` is there twice", user.login.username));
+        }
+        users.push(user);
+    }
+    if !users.is_empty() && !has_admin {
+        let text = "has no admin, and restapi.authentication is not there: from other hosts no user can change the \
+                    configuration or the members; give one of them `role: admin`";
+        section.warn("users", text);
+    }
+    users
+}
+
+fn user(entry: &Section) -> RestUser {
+    for (key, _) in entry.entries() {
+        if !["name", "password", "cert_sha256", "role"].contains(&key.as_str()) {
+            entry.fault(key, "is unknown here: a user has name, role, and password or cert_sha256");
+        }
+    }
+    let username = entry.required_text("name", "grafana");
+    if username.contains(':') {
+        entry.fault("name", "must not hold a colon: HTTP ends the name there");
+    }
+    let cert_sha256 = certificate(entry);
+    let has_certificate = entry.filled("cert_sha256").is_some();
+    let password = (!has_certificate).then(|| Secret(entry.required_text("password", "secret")));
+    let role = match entry.word("role", &["viewer", "operator", "admin"]).as_deref() {
+        Some("admin") => RestRole::Admin,
+        Some("operator") => RestRole::Operator,
+        _ => RestRole::Viewer,
+    };
+    RestUser { login: Credentials { username, password }, cert_sha256, role }
+}
+
+/// Reports a certificate that no client can show, or that two users have.
+fn check_certificate(
+    entry: &Section,
+    user: &RestUser,
+    others: &[RestUser],
+    tls: Option<&ServerTls>,
+) {
+    if user.cert_sha256.is_none() {
+        return;
+    }
+    if tls.is_none_or(|tls| tls.verify_client == VerifyClient::None) {
+        let why = "needs restapi.verify_client: no client is asked for its certificate otherwise";
+        entry.fault("cert_sha256", why);
+    }
+    if others.iter().any(|other| other.cert_sha256 == user.cert_sha256) {
+        entry.fault("cert_sha256", "is another user's, too");
+    }
+}
+
+fn certificate(entry: &Section) -> Option<String> {
+    let text = entry.filled_text("cert_sha256")?;
+    if entry.filled("password").is_some() {
+        entry.fault("cert_sha256", "stands beside a password: a user has one of the two");
+    }
+    let found = fingerprint(&text);
+    if found.is_none() {
+        let why = "must be 64 hexadecimal digits, as `openssl x509 -noout -fingerprint -sha256 -in FILE` prints them";
+        entry.fault("cert_sha256", why);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::load;
+
+    fn read(users: &str) -> Result<RestApi, Vec<String>> {
+        let text = format!(
+            "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 127.0.0.1:2380}}\nrestapi:\n  listen: 127.0.0.1\n  \
+             authentication: {{username: boss, password: p}}\n  users:\n{users}"
+        );
+        let config = load("surus.yml".as_ref(), &text, &Default::default())
+            .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+        Ok(config.restapi)
+    }
+
+    fn with(users: &str) -> Result<Vec<(String, RestRole)>, Vec<String>> {
+        let logins = |restapi: RestApi| {
+            restapi.logins().map(|(login, role)| (login.username.clone(), role)).collect()
+        };
+        read(users).map(logins)
+    }
+
+    /// Spec: SEC-26.
+    #[test]
+    fn users_have_roles_and_the_file_s_own_login_is_an_admin() {
+        let users =
+            "  - {name: grafana, password: g}\n  - {name: oncall, password: o, role: operator}\n";
+        let wanted = [
+            ("boss", RestRole::Admin),
+            ("grafana", RestRole::Viewer),
+            ("oncall", RestRole::Operator),
+        ];
+        assert_eq!(with(users), Ok(wanted.map(|(name, role)| (name.to_owned(), role)).to_vec()));
+    }
+
+    /// An empty password would be theirs.
+    /// Spec: SEC-26.
+    #[test]
+    fn a_user_with_a_certificate_has_no_password() {
+        let asked = "  certfile: /c\n  cafile: /ca\n  verify_client: optional\n";
+        let printed = ["AB"; 32].join(":");
+        let user = format!("    - {{name: oncall, cert_sha256: '{printed}', role: operator}}\n");
+        let restapi = read(&format!("{user}{asked}")).expect("it is sound");
+        assert_eq!(restapi.users[0].cert_sha256, Some("ab".repeat(32)));
+        assert_eq!(restapi.logins().count(), 1, "that of restapi.authentication");
+        assert!(RestApi { authentication: None, ..restapi }.asks_for_password());
+        let other = user.replace("oncall", "other");
+        let both = user.replace("role", "password: geheim, role");
+        for (users, told) in [
+            (user.clone(), "users[0].cert_sha256: needs restapi.verify_client"),
+            (format!("{user}{other}{asked}"), "users[1].cert_sha256: is another user's, too"),
+            (format!("{both}{asked}"), "a user has one of the two"),
+            (format!("    - {{name: a, cert_sha256: 'AB:CD'}}\n{asked}"), "64 hexadecimal digits"),
+        ] {
+            let faults = read(&users).expect_err(told).join("\n");
+            assert!(faults.contains(told) && !faults.contains("geheim"), "{told}: {faults}");
+        }
+    }
+
+    /// Before the first user this host, the members and all with a signed certificate may change everything.
+    /// Spec: SEC-26.
+    #[test]
+    fn users_without_an_admin_are_warned_of() {
+        let warns = |login: &str, role: &str| {
+            let text = format!(
+                "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 127.0.0.1:2380}}\nrestapi:\n  \
+                 listen: 127.0.0.1\n  {login}\n  users: [{{name: a, password: p, role: {role}}}]\n"
+            );
+            let config = load("surus.yml".as_ref(), &text, &Default::default());
+            let warnings = config.expect("it is sound").warnings;
+            warnings.iter().any(|warning| warning.contains("restapi.users: has no admin"))
+        };
+        assert!(warns("", "operator") && !warns("", "admin"));
+        assert!(!warns("authentication: {username: boss, password: p}", "viewer"));
+    }
+
+    #[test]
+    fn every_mistake_is_named_with_its_line() {
+        let users = "  - {name: boss, password: x}\n  - {name: a, role: king, password: x}\n  - {name: 'b:c'}\n";
+        let faults = with(users).expect_err("five mistakes").join("\n");
+        for part in [
+            "`boss` is there twice",
+            "one of viewer, operator, admin",
+            "a colon",
+            "users[2].password",
+        ] {
+            assert!(faults.contains(part), "{part}: {faults}");
+        }
+        assert!(faults.contains("surus.yml:9"), "{faults}");
+        let faults = with("    oncall: {password: x}\n").expect_err("a map").join("\n");
+        assert!(faults.contains("a list"), "{faults}");
+    }
+}

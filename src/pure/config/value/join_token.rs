@@ -1,0 +1,115 @@
+//! The text of a join token (SEC-12): `surus1.SECRET.MEMBERS.ADDRESSES`.
+//!
+//! It says by which keys the members are known, so that its holder knows them before it sends anything, and the secret
+//! by which they know it. The secret carries a checksum of the whole: a token that was cut off or mistyped is told from
+//! one that no longer counts.
+use std::fmt;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde::{Serialize, Serializer};
+
+use crate::config::HostPort;
+use crate::problem::{Problem, problem};
+
+/// First part of every token.
+const KIND: &str = "surus1";
+const SECRET_BYTES: usize = 16;
+/// Bytes of a member's key that a token carries: no other key with the same ones can be found.
+const KEY_BYTES: usize = 16;
+
+/// A join token: its secret lets one node into a cluster, whose members it names.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JoinToken {
+    /// Known to its holder alone.
+    pub secret: [u8; SECRET_BYTES],
+    /// Beginnings of the members' keys.
+    members: Vec<[u8; KEY_BYTES]>,
+    /// Raft addresses of members.
+    pub addrs: Vec<HostPort>,
+}
+
+impl JoinToken {
+    /// A token for the cluster of these members.
+    pub fn new(secret: [u8; SECRET_BYTES], keys: &[[u8; 32]], addrs: Vec<HostPort>) -> JoinToken {
+        let beginning = |key: &[u8; 32]| std::array::from_fn(|at| key[at]);
+        JoinToken { secret, members: keys.iter().map(beginning).collect(), addrs }
+    }
+
+    /// Reads one.
+    ///
+    /// # Errors
+    /// The text is none, or not the whole of it.
+    pub fn parse(text: &str) -> Result<JoinToken, Problem> {
+        let broken = || {
+            problem!(
+                "is mistyped or cut off: copy the whole of what `surus ctl token new` printed, from \
+                 `{KIND}.` on"
+            )
+        };
+        let mut parts = text.trim().splitn(4, '.');
+        if parts.next() != Some(KIND) {
+            return Err(broken());
+        }
+        let mut bytes = || BASE64_URL_SAFE_NO_PAD.decode(parts.next()?).ok();
+        let (secret, members) = bytes().zip(bytes()).ok_or_else(broken)?;
+        let secret = secret.first_chunk().ok_or_else(broken)?;
+        let addrs = parts.next().unwrap_or_default().split(',').map(str::parse);
+        let token = JoinToken {
+            secret: *secret,
+            members: members.as_chunks().0.to_vec(),
+            addrs: addrs.collect::<Result<_, _>>().map_err(|_| broken())?,
+        };
+        if token.text() == text.trim() { Ok(token) } else { Err(broken()) }
+    }
+
+    /// The whole of it, secret included.
+    pub fn text(&self) -> String {
+        let members = BASE64_URL_SAFE_NO_PAD.encode(self.members.concat());
+        let addrs: Vec<String> = self.addrs.iter().map(ToString::to_string).collect();
+        let rest = format!("{members}.{}", addrs.join(","));
+        let check = crc32fast::hash(&[&self.secret, rest.as_bytes()].concat());
+        let secret = [&self.secret[..], &check.to_be_bytes()].concat();
+        format!("{KIND}.{}.{rest}", BASE64_URL_SAFE_NO_PAD.encode(secret))
+    }
+
+    /// True for the key of a member that the token names.
+    pub fn names(&self, key: &[u8; 32]) -> bool {
+        self.members.iter().any(|member| key.starts_with(member))
+    }
+}
+
+impl fmt::Debug for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<secret>")
+    }
+}
+
+impl Serialize for JoinToken {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.serialize_str("<secret>")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Spec: SEC-12.
+    #[test]
+    fn a_token_is_read_as_it_was_printed_and_no_other_way() {
+        let addrs =
+            ["10.0.0.1:2380", "[fd00::1]:2380"].map(|addr| addr.parse().expect("an address"));
+        let token = JoinToken::new([7; 16], &[[1; 32], [2; 32]], addrs.to_vec());
+        let text = token.text();
+        assert_eq!(JoinToken::parse(&format!(" {text}\n")), Ok(token.clone()));
+        assert!(token.names(&[2; 32]) && !token.names(&[3; 32]));
+        assert_eq!(format!("{token:?}"), "<secret>");
+        for at in 0..text.len() {
+            assert!(JoinToken::parse(&text[..at]).is_err(), "cut off after {at}");
+            let other = if text.as_bytes()[at] == b'4' { "5" } else { "4" };
+            let mistyped = format!("{}{other}{}", &text[..at], &text[at + 1..]);
+            let told = JoinToken::parse(&mistyped).expect_err(&mistyped);
+            assert!(told.says("mistyped or cut off"), "{told}");
+        }
+    }
+}

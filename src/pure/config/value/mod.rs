@@ -1,0 +1,8 @@
+//! Parses individual configuration values.
+pub mod cidr;
+pub(crate) mod host_port;
+pub(crate) mod join_token;
+pub mod password_file;
+pub mod scalar;
+pub(crate) mod shell_words;
+pub mod tool_options;

@@ -1,0 +1,141 @@
+//! `password_file` beside each `password`: the file that holds it, so that the configuration can be read by those who
+//! may not know it (SEC-35).
+//!
+//! The host reads the files; what they hold arrives with the environment, under [`variable`].
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::config::parse::diagnostics::{Fault, Report};
+use crate::config::parse::tree::{Kind, Node, join};
+
+/// Sections with passwords.
+const SECTIONS: [&str; 7] = [
+    "raft",
+    "restapi.authentication",
+    "restapi.users",
+    "ctl.authentication",
+    "postgresql.authentication.superuser",
+    "postgresql.authentication.replication",
+    "postgresql.authentication.rewind",
+];
+const KEYS: [&str; 2] = ["password", "password_previous"];
+
+/// Name under which the content of a file stands beside the variables of the environment, none of which has a blank.
+pub fn variable(file: &str) -> String {
+    format!("file {file}")
+}
+
+/// The files that are named for passwords, as they are written there.
+pub(crate) fn named(mut tree: Node) -> Vec<String> {
+    let mut found = Vec::new();
+    each(&mut tree, &mut |_, _, node| found.extend(text(node)));
+    found
+}
+
+/// Puts each password in the place of the file's name.
+pub(crate) fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
+    each(tree, &mut |path, has_password, node| {
+        let file = text(node).unwrap_or_default();
+        let content = env.get(&variable(&file)).map(|text| text.trim_end_matches(['\n', '\r']));
+        let why = match content {
+            _ if has_password => "is there beside the password itself; take one of them out".into(),
+            None => format!("`{file}` cannot be read; check the path and its permissions"),
+            Some("") => format!("`{file}` is empty; write the password into it"),
+            Some(_) => String::new(),
+        };
+        node.kind =
+            Kind::Scalar(content.filter(|_| why.is_empty()).map_or(Value::Null, Value::from));
+        if !why.is_empty() {
+            report.fault(Fault::new(&node.place, path, why));
+        }
+    });
+}
+
+fn text(node: &Node) -> Option<String> {
+    node.value().as_str().map(str::to_owned)
+}
+
+/// Calls `act` with the path of each such key, whether the password stands beside it, and its value; the key is that of
+/// the password afterwards.
+fn each(tree: &mut Node, act: &mut dyn FnMut(&str, bool, &mut Node)) {
+    for section in SECTIONS {
+        let found = section.split('.').try_fold(&mut *tree, |node, key| node.get_mut(key));
+        match found.map(|node| &mut node.kind) {
+            Some(Kind::List(items)) => {
+                items.iter_mut().for_each(|item| in_section(item, section, act))
+            }
+            Some(Kind::Map(entries)) => in_map(entries, section, act),
+            _ => {}
+        }
+    }
+}
+
+fn in_section(node: &mut Node, section: &str, act: &mut dyn FnMut(&str, bool, &mut Node)) {
+    if let Kind::Map(entries) = &mut node.kind {
+        in_map(entries, section, act);
+    }
+}
+
+fn in_map(
+    entries: &mut Vec<(String, Node)>,
+    section: &str,
+    act: &mut dyn FnMut(&str, bool, &mut Node),
+) {
+    for key in KEYS {
+        let name = format!("{key}_file");
+        let Some(at) = entries.iter().position(|(key, node)| *key == name && !node.is_null())
+        else {
+            continue;
+        };
+        let has_password = entries.iter().any(|(other, node)| other == key && !node.is_null());
+        act(&join(section, &name), has_password, &mut entries[at].1);
+        let (_, node) = entries.remove(at);
+        entries.retain(|(other, _)| other != key);
+        entries.push((key.to_owned(), node));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, Secret, load, named_password_files};
+
+    const TEXT: &str = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380, password_file: /a}\n\
+        restapi:\n  listen: 127.0.0.1\n  authentication: {username: boss, password_file: rest}\n  \
+        users: [{name: x, password_file: /b}]\n";
+
+    fn read(text: &str, files: &[(&str, &str)]) -> Result<Config, String> {
+        let env = files.iter().map(|(file, text)| (variable(file), (*text).to_owned())).collect();
+        load("surus.yml".as_ref(), text, &env)
+            .map_err(|faults| faults.iter().map(|it| format!("{it}\n")).collect())
+    }
+
+    /// Spec: SEC-35.
+    #[test]
+    fn passwords_come_from_the_files_that_are_named() {
+        assert_eq!(named_password_files(&[("f".into(), TEXT.into())]), ["/a", "rest", "/b"]);
+        let files = [("/a", "0123456789abcdef\n"), ("rest", " two words "), ("/b", "b\r\n")];
+        let config = read(TEXT, &files).expect("a sound file");
+        assert_eq!(config.warnings, Vec::<String>::new());
+        assert_eq!(config.raft.password, Some(Secret("0123456789abcdef".into())));
+        let logins: Vec<_> =
+            config.restapi.logins().map(|(login, _)| login.password.clone()).collect();
+        assert_eq!(logins, [" two words ", "b"].map(|text| Some(Secret(text.into()))));
+    }
+
+    /// Spec: SEC-35.
+    #[test]
+    fn a_file_that_gives_no_password_is_a_fault() {
+        let told = read(TEXT, &[("/a", "\n")]).expect_err("none is there");
+        assert!(told.contains("surus.yml:3: raft.password_file: `/a` is empty"), "{told}");
+        assert!(
+            told.contains("restapi.authentication.password_file: `rest` cannot be read"),
+            "{told}"
+        );
+        let both = TEXT.replace("username: boss", "username: boss, password: geheim");
+        let told =
+            read(&both, &[("/a", "x"), ("rest", "x"), ("/b", "x")]).expect_err("two of them");
+        assert!(told.contains("beside the password itself") && !told.contains("geheim"), "{told}");
+    }
+}

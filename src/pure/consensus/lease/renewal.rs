@@ -1,0 +1,101 @@
+//! The way of a renewal of the lease: from the holder to the arbiter, and back as an answer.
+//!
+//! While no arbiter answers, it goes to the members that could lead, too: they promise to wait.
+use super::{Ack, Promise, Renewal};
+use crate::cluster::facts::Facts;
+use crate::cluster::{Millis, NEVER, RaftId};
+use crate::consensus::context::Context;
+use crate::consensus::message::PeerMessage;
+use crate::consensus::{Consensus, context_of};
+
+impl Consensus {
+    pub(crate) fn hold_lease(&mut self) {
+        let renewal = self.holder.follow(&context_of!(self), &mut self.out);
+        if let Some(renewal) = renewal.filter(|_| !self.gives_way()) {
+            let arbiter = self.raft.role().arbiter;
+            let Renewal { epoch, serial, nonce } = renewal;
+            if arbiter == self.own.id {
+                self.renewal(arbiter, renewal);
+            } else if arbiter != 0 {
+                self.send(arbiter, PeerMessage::Renew { epoch, serial, nonce });
+            }
+            let ctx = context_of!(self);
+            let (members, ttl_ms) = self.holder.ask_members(&ctx, &mut self.out, renewal);
+            for id in members {
+                self.send(id, PeerMessage::Promise { epoch, serial, nonce, ttl_ms });
+            }
+        }
+        let ctx = context_of!(self);
+        let holder = &mut self.holder;
+        let due = [
+            holder.retime(&ctx),
+            holder.end_pause(&ctx),
+            holder.give_back_again(&ctx),
+            holder.name_members(&ctx),
+        ];
+        due.into_iter().flatten().for_each(|command| self.raft.put(&ctx, command));
+    }
+
+    /// A leader without an arbiter asks that we take up no lease meanwhile.
+    pub(crate) fn asked_to_promise(&mut self, from: RaftId, renewal: Renewal, ttl_ms: Millis) {
+        let ctx = context_of!(self);
+        let Renewal { epoch, serial, nonce } = renewal;
+        let ttl_ms = ttl_ms.min(ctx.ttl_ms());
+        let Some(record) = self.holder.promise(&ctx, from, Promise { epoch, ttl_ms }) else {
+            return;
+        };
+        if let Some(record) = record {
+            self.joining.promised(&mut self.out, record);
+        }
+        self.send(from, PeerMessage::Promised { epoch, serial, nonce, ttl_ms });
+    }
+
+    /// Our disk takes no writes, or PostgreSQL no clients, and another member could lead: the lease runs out, and the
+    /// guard stops PostgreSQL. Nothing here can stop it sooner, as its processes hang. A guard that a
+    /// pause has left without a deadline would not stop it either: the answer to another renewal brings one.
+    fn gives_way(&self) -> bool {
+        let hangs = self.follows_without_postgres()
+            || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
+        let can_end = !self.cluster().no_lease_ends() && self.holder.deadline() != Some(NEVER);
+        hangs && can_end && self.another_can_lead()
+    }
+
+    /// This node leads a standby cluster, and tries in vain to start PostgreSQL: its replicas get nothing from the
+    /// remote, and none of them would be promoted. A primary's flow gives the lease back then.
+    fn follows_without_postgres(&self) -> bool {
+        let ctx = context_of!(self);
+        let at_most = ctx.dynamic.primary_start_timeout_ms;
+        ctx.cluster.only_follows(ctx.dynamic) && self.gossip.is_down(ctx.now, at_most)
+    }
+
+    pub(crate) fn renewal(&mut self, from: RaftId, renewal: Renewal) {
+        let ctx = context_of!(self);
+        let Some(arbiter) = self.arbiter.as_mut() else { return };
+        if !ctx.role.is_settled {
+            return arbiter.lease.keep_early(from, renewal);
+        }
+        if ctx.lease_is(from, renewal.epoch) {
+            let round = arbiter.lease.renewal(from, renewal);
+            self.raft.read_index(round);
+        }
+    }
+
+    pub(crate) fn answer_renewals(&mut self) {
+        let ctx = context_of!(self);
+        let Some(arbiter) = &mut self.arbiter else { return };
+        for (to, ack) in arbiter.lease.answers(&ctx) {
+            self.raft.note_quorum(ctx.now);
+            if to == ctx.own.id {
+                self.holder.answered(&ctx, &mut self.out, &ack);
+            } else {
+                self.gossip.send(&ctx, &mut self.out, to, PeerMessage::from(ack));
+            }
+        }
+    }
+
+    pub(crate) fn renewal_answered(&mut self, ack: &Ack) {
+        if self.holder.answered(&context_of!(self), &mut self.out, ack) {
+            self.raft.note_quorum(self.clock.now);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! A member is asked to let a node in: it passes that on, lets it in, or refuses it with the
+//! reason.
+use jiff::Timestamp;
+use raft::eraftpb::ConfChangeType;
+
+use crate::cluster::RaftId;
+use crate::cluster::membership::known_keys::removed;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::Member;
+use crate::cluster::state::command::Command;
+use crate::consensus::context::Context;
+use crate::consensus::event::ConsensusEvent;
+use crate::consensus::io::Outbox;
+use crate::consensus::message::PeerMessage;
+use crate::consensus::peers::gossip::Gossip;
+use crate::consensus::raft::Raft;
+use crate::consensus::raft::encoding::check_depth;
+use crate::consensus::raft::entry::Admission;
+use crate::consensus::raft::group::Group;
+use crate::postgres::slot::{share_a_name, unfit_name};
+use crate::problem::{Problem, problem};
+
+/// Longest description of a node that is let in, in bytes of JSON. The entry that lets it in has to fit into a message,
+/// and the description stays in every snapshot.
+const MEMBER_BYTES_MAX: usize = 64 * 1024;
+
+/// The answer to a node that the password let connect, where it takes a token to join.
+const TOKEN_REQUIRED: &str = "a new node needs a token here (join_requires_token): write what \
+    `surus ctl token new` prints into its file as raft.token, in place of raft.password";
+
+/// A node outside asks to be let in: pass it on, or decide.
+pub fn asked_to_join(
+    ctx: &Context,
+    raft: &mut Raft,
+    gossip: &mut Gossip,
+    out: &mut Outbox,
+    (id, Admission { member, token }): (RaftId, Admission),
+) {
+    if !ctx.role.is_inside {
+        return;
+    }
+    // The member that is asked may be the only one that the node outside is connected to.
+    let refusal = unfit(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
+    if let Some((reason, is_running)) = refusal.or_else(|| name_is_taken(ctx, gossip, id, &member))
+    {
+        out.note_once(ConsensusEvent::NameRefused { reason: reason.clone() });
+        gossip.turned_away = Some(member.raft_addr);
+        gossip.send(ctx, out, id, PeerMessage::JoinRefused { reason, is_running });
+        return;
+    }
+    if ctx.cluster.members.contains_key(&id) {
+        // It is in and does not know by whom: the first book came before it believed us.
+        gossip.send(ctx, out, id, PeerMessage::Book(Gossip::book(ctx)));
+    }
+    let arbiter = ctx.role.arbiter;
+    if arbiter != ctx.own.id {
+        if arbiter != 0 {
+            gossip.send(ctx, out, arbiter, PeerMessage::join(id, member).by_token(id, token));
+        }
+        return;
+    }
+    if let Some(known) = ctx.cluster.members.get(&id) {
+        if known.raft_addr != member.raft_addr && !gossip.is_reachable(ctx, id) {
+            // Whoever passes this on answers for the address at most.
+            note_move(raft, id, Member { key: known.key, ..member });
+        }
+        return;
+    }
+    // Behind an entry that is not applied yet the token may be spent or revoked: it is asked for again.
+    let is_behind = |last: u64| token.is_some() && last > ctx.cluster.applied;
+    let waits = |group: &Group| group.has_pending_conf() || is_behind(group.log().last().0);
+    if raft.group().is_some_and(waits) {
+        return;
+    }
+    // Where no member has told its key, an upgrade may still be taken back.
+    let member = Member { key: member.key.filter(|_| ctx.cluster.has_keys()), ..member };
+    let context = Admission { member, token }.bytes();
+    raft.change(ConfChangeType::AddLearnerNode, id, context);
+}
+
+/// The reason why this node is not let in under any name.
+fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> Option<Problem> {
+    // First: the other reasons name it.
+    let json = serde_json::to_vec(member).unwrap_or_default();
+    let bytes = json.len();
+    if bytes > MEMBER_BYTES_MAX {
+        return Some(problem!(
+            "a node that asks to join describes itself in {bytes} bytes, and {MEMBER_BYTES_MAX} are the limit: \
+             shorten its name, addresses and tags"
+        ));
+    }
+    if let Err(why) = check_depth(&json) {
+        return Some(why);
+    }
+    if ctx.cluster.removed.contains(&id) {
+        return Some(removed(id, &member.name));
+    }
+    let is_member = ctx.cluster.members.contains_key(&id);
+    let checked = match token {
+        // It has spent its own.
+        _ if is_member => Ok(()),
+        Some(key) => ctx.cluster.check_token(key, member, seconds(ctx.wall)),
+        None if ctx.dynamic.join_requires_token => Err(TOKEN_REQUIRED.into()),
+        None => Ok(()),
+    };
+    let room = if is_member { Ok(()) } else { ctx.cluster.check_room_for(member) };
+    checked.and(room).and_then(|()| ctx.cluster.check_readable_by(member)).err()
+}
+
+/// Seconds since 1970 by the wall clock; 0 where none is told.
+fn seconds(wall: &str) -> u64 {
+    let time = wall.parse::<Timestamp>().ok();
+    time.and_then(|time| u64::try_from(time.as_second()).ok()).unwrap_or(0)
+}
+
+/// A member has another address, where nobody dials it yet: it cannot propose that itself (CON-10). One that
+/// is connected is not moved by others. A proposal that is lost is asked for again.
+fn note_move(raft: &mut Raft, id: RaftId, member: Member) {
+    raft.put_for(id, Command::SetMember { id, member });
+}
+
+/// A member of this name, or of one that PostgreSQL cannot tell from it, counts. A node that comes
+/// back to the address of one that is not connected has lost its state directory, and takes its
+/// place.
+///
+/// The reason, and whether a node of that very name runs elsewhere.
+fn name_is_taken(
+    ctx: &Context,
+    gossip: &Gossip,
+    id: RaftId,
+    member: &Member,
+) -> Option<(String, bool)> {
+    if let Some(why) = unfit_name(&member.name) {
+        return Some((format!("the name {} {why}", member.name), false));
+    }
+    let returns = |other: RaftId, known: &Member| {
+        let alive = gossip.is_reachable(ctx, other);
+        known.name == member.name && known.raft_addr == member.raft_addr && !alive
+    };
+    let (other, known) = ctx.cluster.members.iter().find(|(other, known)| {
+        **other != id && share_a_name(&known.name, &member.name) && !returns(**other, known)
+    })?;
+    let (name, addr) = (&known.name, &known.raft_addr);
+    let is_there = gossip.is_reachable(ctx, *other);
+    let says = match (*name == member.name, is_there) {
+        (true, true) => format!("a node named {name} is already running at {addr}"),
+        (true, false) => format!(
+            "the member {name} at {addr} still counts (if it is lost for good, `surus ctl members \
+             remove {name}`)"
+        ),
+        (false, _) => format!("PostgreSQL cannot tell {} from the member {name}", member.name),
+    };
+    let is_running = is_there && *name == member.name && *addr != member.raft_addr;
+    let reason =
+        format!("{says}: the node at {} is not let in; give it another name", member.raft_addr);
+    Some((reason, is_running))
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::eraftpb::Entry;
+    use raft::{GetEntriesContext, Storage};
+
+    use super::*;
+    use crate::cluster::state::{ClusterState, MEMBERS_MAX};
+    use crate::consensus::context::Example;
+    use crate::consensus::io::Proposal;
+    use crate::consensus::raft::encoding::tests::nested;
+    use crate::consensus::raft::entry::change_of;
+
+    /// The entry that the arbiter has put into its log last.
+    fn last_entry(raft: &mut Raft) -> Entry {
+        raft.round(1).expect("it is in");
+        let log = raft.group().expect("it is in").log();
+        let last = log.last().0;
+        let entries = log.entries(last, last + 1, None, GetEntriesContext::empty(false));
+        entries.expect("the log has it").remove(0)
+    }
+
+    /// Books of more members do not count, so those that were away would never learn of one more.
+    #[test]
+    fn a_full_cluster_lets_no_node_in_and_says_so() {
+        let member = |id: RaftId| Member { name: format!("n{id}"), ..Member::default() };
+        let refused = |members: usize, id: RaftId| {
+            let members = (1..=members as RaftId).map(|id| (id, member(id))).collect();
+            let example = Example::of(ClusterState { members, ..ClusterState::default() });
+            unfit(&example.at(1), id, &member(id), None)
+        };
+        assert_eq!(refused(MEMBERS_MAX - 1, 900), None);
+        let told = refused(MEMBERS_MAX, 900).expect("there is no room");
+        assert!(told.says("n900 would be one member too many, as 128 are the limit"), "{told}");
+        assert_eq!(refused(MEMBERS_MAX, 7), None, "it is a member");
+    }
+
+    #[test]
+    fn node_with_deeply_nested_tags_is_not_admitted() {
+        let example = Example::of(ClusterState::default());
+        let refusal = |levels| {
+            let member = Member { tags: (&nested(levels)).into(), ..Member::default() };
+            unfit(&example.at(1), 2, &member, None)
+        };
+        assert_eq!(refusal(64), None);
+        assert!(refusal(120).is_some_and(|why| why.says("nested deeper than 64 levels")));
+    }
+
+    /// Else the peer that passes its message on could give its place to another node.
+    #[test]
+    fn a_member_that_has_moved_keeps_its_key() {
+        let key = |number: u8| Some(NodeKey([number; 32]));
+        let member = |id: RaftId, addr: &str, key| {
+            let (name, raft_addr, version) = (format!("n{id}"), addr.into(), "0.2.0".into());
+            Member { name, raft_addr, version, key, ..Member::default() }
+        };
+        let members = [(1, member(1, "a:1", key(1))), (2, member(2, "b:1", key(2)))].into();
+        let example = Example::of(ClusterState { members, ..ClusterState::default() });
+        let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
+        let mut raft = Raft::example(1);
+        raft.group_mut().expect("it is in").campaign();
+        let moved = Admission { member: member(2, "c:1", key(9)), token: None };
+        asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, moved));
+        let entry = last_entry(&mut raft);
+        let proposal: Proposal = serde_json::from_slice(&entry.data).expect("a proposal");
+        match proposal.command {
+            Command::SetMember { id: 2, member } => {
+                assert_eq!((member.raft_addr.as_str(), member.key), ("c:1", key(2)));
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Until a member has told its key, one of before may be there, and would stop at the entry. Promise P7.
+    #[test]
+    fn a_node_is_let_in_with_its_key_once_a_member_has_told_one() {
+        let key = Some(NodeKey([7; 32]));
+        let member = |id: RaftId, key| {
+            let (name, raft_addr) = (format!("n{id}"), format!("n{id}:1"));
+            Member { name, raft_addr, version: "0.2.0".into(), key, ..Member::default() }
+        };
+        let written = |known| {
+            let members = [(1, member(1, known))].into();
+            let example = Example::of(ClusterState { members, ..ClusterState::default() });
+            let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
+            let mut raft = Raft::example(1);
+            raft.group_mut().expect("it is in").campaign();
+            let asks = Admission { member: member(2, key), token: None };
+            asked_to_join(&example.at(1), &mut raft, &mut gossip, &mut out, (2, asks));
+            let change = change_of(&last_entry(&mut raft)).expect("a change of the members");
+            Admission::read(change.get_context()).expect("it lets n2 in").member.key
+        };
+        assert_eq!((written(None), written(key)), (None, key));
+    }
+
+    /// Two hosts with one file would take turns in one place.
+    #[test]
+    fn a_member_that_runs_keeps_its_place() {
+        let (name, raft_addr) = (String::from("a"), String::from("a:1"));
+        let member = Member { name, raft_addr, ..Member::default() };
+        let members = [(2, member.clone())].into();
+        let example = Example::of(ClusterState { members, ..ClusterState::default() });
+        let ctx = example.at(1);
+        let is_taken = |gossip: Gossip| name_is_taken(&ctx, &gossip, 3, &member).is_some();
+        assert!(is_taken(Gossip::with_answers(&ctx, &[2])) && !is_taken(Gossip::new(1)));
+    }
+}

@@ -1,0 +1,365 @@
+//! Fresh nodes whose files name the others in ways of their own.
+use super::*;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::consensus::message::FoundingStatus;
+
+/// The addresses of a node's file, each with the number of the node that answers there.
+type Partners<'a> = &'a [(&'a str, usize)];
+
+fn node(number: usize, own: &str, partners: Partners) -> Founding {
+    let (name, raft_addr) = (format!("n{number}"), own.to_owned());
+    Founding::new(&Options {
+        id: number as RaftId,
+        member: Member { name, raft_addr, ..Member::default() },
+        partners: partners.iter().map(|(addr, _)| addr.to_string()).collect(),
+        voters_max: 5,
+        ttl_ms: 2_000,
+        seed: number as u64,
+        founding_record: FoundingRecord::default(),
+        log: None,
+        now: 0,
+    })
+}
+
+/// Connects fresh nodes that have these addresses by their own files, and gives them ten seconds. The number of voters
+/// of each cluster that begins, and what each node waits for in the end.
+fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
+    let rows = own.iter().zip(files).enumerate();
+    let mut nodes: Vec<Founding> =
+        rows.map(|(number, (own, partners))| node(number, own, partners)).collect();
+    for (number, partners) in files.iter().enumerate() {
+        for (addr, there) in partners.iter().filter(|(_, there)| *there != number) {
+            let all = partners.iter().filter(|(_, other)| other == there);
+            nodes[number].greeted(Greeting {
+                id: *there as RaftId,
+                name: format!("n{there}"),
+                addr: addr.to_string(),
+                aliases: all.map(|(alias, _)| alias.to_string()).collect(),
+                raft_addr: own[*there].to_owned(),
+                ..Greeting::default()
+            });
+        }
+    }
+    let mut begun = BTreeMap::new();
+    let count = nodes.len();
+    for turn in 0..100 * count {
+        let (now, number) = ((turn / count * 100) as Millis, turn % count);
+        let first = nodes[number].advance(now, Traces::None).into_iter();
+        let mut outputs: Vec<(usize, FoundingOutput)> =
+            first.map(|output| (number, output)).collect();
+        while let Some((from, output)) = outputs.pop() {
+            if let FoundingOutput::Begin(genesis) = &output {
+                begun.insert(genesis.cluster_id.clone(), genesis.voters.len());
+            }
+            let FoundingOutput::Say { addr, message } = output else { continue };
+            let to = files[from].iter().find(|(at, _)| *at == addr).expect("it is dialled").1;
+            let back = files[to].iter().find(|(_, there)| *there == from);
+            let Some((back, _)) = back else { continue };
+            let answers = nodes[to].received(from as RaftId, back, message);
+            outputs.extend(answers.into_iter().map(|output| (to, output)));
+        }
+    }
+    let waits = nodes.iter().map(|node| node.waits_for().to_owned());
+    (begun.into_values().collect(), waits.collect())
+}
+
+/// Each file has a host name for its own node and IP addresses for the others. They waited for ever.
+#[test]
+fn partners_may_be_named_otherwise_than_by_themselves() {
+    let files: [Partners; 3] = [
+        &[("10.0.0.1:1", 1), ("10.0.0.2:1", 2)],
+        &[("10.0.0.0:1", 0), ("10.0.0.2:1", 2)],
+        &[("10.0.0.0:1", 0), ("10.0.0.1:1", 1)],
+    ];
+    assert_eq!(found(&["pg0:1", "pg1:1", "pg2:1"], &files).0, vec![3]);
+}
+
+/// Each pair would be a majority of the two that their files name. Promise P3.
+#[test]
+fn an_address_that_leads_to_several_nodes_founds_nothing() {
+    let files: [Partners; 4] = [&[("any:1", 1)], &[("any:1", 0)], &[("any:1", 3)], &[("any:1", 2)]];
+    let (begun, waits) = found(&["pg0:1", "pg1:1", "pg2:1", "pg3:1"], &files);
+    assert!(begun.is_empty(), "{begun:?}");
+    assert!(waits[1].starts_with("another raft.partner_addrs: any:1 stands there"), "{waits:?}");
+}
+
+/// The file of one node was copied to the next, and its own address was left in it.
+#[test]
+fn two_nodes_with_one_address_are_told_so() {
+    let files: [Partners; 3] =
+        [&[("b:1", 1), ("c:1", 2)], &[("b:1", 1), ("c:1", 2)], &[("a:1", 0), ("b:1", 1)]];
+    let (begun, waits) = found(&["a:1", "a:1", "c:1"], &files);
+    assert!(begun.is_empty(), "{begun:?}");
+    assert!(waits[0].starts_with("another raft.self_addr: n0 and n1 both have a:1"), "{waits:?}");
+    assert_eq!(waits[0], waits[2]);
+}
+
+#[test]
+fn a_node_with_several_names_counts_once() {
+    let files: [Partners; 2] = [&[("b:1", 1), ("b.lan:1", 1), ("10.0.0.1:1", 1)], &[("a:1", 0)]];
+    let (begun, waits) = found(&["a:1", "b:1"], &files);
+    assert!(begun.is_empty(), "{begun:?}");
+    assert!(waits[0].contains("several lead to the same one"), "{waits:?}");
+}
+
+/// Of the node of this number, which has this address in its own file.
+fn greeting(number: usize, addr: &str) -> Greeting {
+    let (id, name, raft_addr) = (number as RaftId, format!("n{number}"), addr.to_owned());
+    Greeting { id, name, addr: raft_addr.clone(), raft_addr, ..Greeting::default() }
+}
+
+const PARTNERS: Partners<'static> = &[("b:1", 1), ("c:1", 2)];
+
+/// Node 0, which has the lowest address of three. The others have just greeted it.
+fn lowest() -> Founding {
+    let mut node = node(0, "a:1", PARTNERS);
+    PARTNERS.iter().for_each(|(addr, number)| node.greeted(greeting(*number, addr)));
+    node
+}
+
+/// Node 1, between the other two.
+fn middle() -> Founding {
+    let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
+    node.greeted(greeting(0, "a:1"));
+    node.greeted(greeting(2, "c:1"));
+    node
+}
+
+fn begins(outputs: &[FoundingOutput]) -> bool {
+    outputs.iter().any(|output| matches!(output, FoundingOutput::Begin(_)))
+}
+
+#[test]
+fn a_node_alone_founds_nothing_and_names_missing_partners() {
+    for partners in [&PARTNERS[..1], PARTNERS] {
+        let mut node = node(0, "a:1", partners);
+        for (addr, number) in partners {
+            node.greeted(greeting(*number, addr));
+            node.gone(*number as RaftId);
+        }
+        assert!(node.advance(20_000, Traces::None).is_empty());
+        let missing = partners.iter().map(|(addr, _)| *addr).collect::<Vec<_>>().join(", ");
+        assert_eq!(node.waits_for(), format!("partners to answer: {missing}"));
+        assert!(!node.is_blocked(), "they may come");
+    }
+}
+
+/// A slow partner is a member from the beginning, and one that is down is not waited for.
+#[test]
+fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
+    let mut two = node(0, "a:1", PARTNERS);
+    two.greeted(greeting(1, "b:1"));
+    assert!(
+        two.advance(2_999, Traces::None).is_empty() && !two.advance(3_000, Traces::None).is_empty()
+    );
+    // Each vote: its sender, its founder, and the node in whose name it is given.
+    let founds = |votes: &[[RaftId; 3]], now| {
+        let mut node = lowest();
+        assert!(!begins(&node.advance(100, Traces::None)));
+        for [from, founder, id] in votes {
+            let vote = PeerMessage::founding_vote(*founder, *id, Member::default());
+            assert!(node.received(*from, "", vote).is_empty());
+        }
+        begins(&node.advance(now, Traces::None))
+    };
+    assert!(founds(&[[1, 0, 1], [2, 0, 2]], 101), "all have promised");
+    assert!(!founds(&[[1, 0, 1]], 2_999) && founds(&[[1, 0, 1]], 3_000));
+    assert!(!founds(&[[1, 9, 1], [1, 0, 2]], 3_000), "neither is its own vote for this founder");
+}
+
+/// The data may be those of a cluster, and a partner that is silent a member of it. Promise P3.
+#[test]
+fn a_founder_waits_until_the_data_directories_are_known() {
+    let unknown = || Traces::Unknown("n1".into());
+    let mut two = node(0, "a:1", PARTNERS);
+    two.greeted(greeting(1, "b:1"));
+    assert!(two.advance(3_000, unknown()).is_empty());
+    assert_eq!(two.waits_for(), "n1 to say what lies in its data directory");
+    assert!(!lowest().advance(3_000, unknown()).is_empty(), "all are there, and in no cluster");
+}
+
+/// It would stop at the state of the cluster that it has just founded with them. Promise P7.
+#[test]
+fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
+    let key = Some(NodeKey([7; 32]));
+    let told = |version: &str| {
+        let mut node = lowest();
+        node.member.version = "0.2.0".into();
+        assert!(!begins(&node.advance(100, Traces::None)));
+        for (id, version) in [(1, "0.2.0"), (2, version)] {
+            let member = Member { version: version.into(), key, ..Member::default() };
+            assert!(node.received(id, "", PeerMessage::founding_vote(0, id, member)).is_empty());
+        }
+        let founds = |output: FoundingOutput| match output {
+            FoundingOutput::Begin(genesis) => Some(genesis),
+            _ => None,
+        };
+        let genesis = node.advance(101, Traces::None).into_iter().find_map(founds);
+        genesis.expect("all have promised").voters[1].1.key
+    };
+    assert_eq!((told("0.2.0"), told("0.1.0")), (key, None));
+}
+
+/// Two founders with one vote would found two clusters, and a lost vote none. Promise P3.
+#[test]
+fn a_vote_moves_only_from_a_founder_that_will_never_found() {
+    let asks = |founder| PeerMessage::FoundingVoteRequest { founder, at: None };
+    let goes_to = |outputs: Vec<FoundingOutput>| match outputs.last() {
+        Some(FoundingOutput::Say {
+            message: PeerMessage::FoundingVote { founder, .. }, ..
+        }) => *founder,
+        Some(FoundingOutput::Say {
+            message: PeerMessage::VotedForAnother { voted_for, .. },
+            ..
+        }) => *voted_for,
+        other => panic!("{other:?}"),
+    };
+    // Node 0 has the vote, and then node 2 asks for it.
+    let second = |bend: &dyn Fn(&mut Founding)| {
+        let mut node = middle();
+        assert_eq!(goes_to(node.received(0, "a:1", asks(0))), 0);
+        bend(&mut node);
+        goes_to(node.received(2, "c:1", asks(2)))
+    };
+    let votes_for = |founder| {
+        let standing = FoundingStatus { voted_for: Some(founder), ..FoundingStatus::default() };
+        Greeting { standing, ..greeting(0, "a:1") }
+    };
+    assert_eq!((second(&|_| ()), second(&|node| node.greeted(votes_for(0)))), (0, 0));
+    assert_eq!(second(&|node| node.greeted(votes_for(2))), 2, "it stands behind another");
+    assert_eq!(second(&|node| node.gone(0)), 0, "it may come back");
+    let reborn = |node: &mut Founding| {
+        node.gone(0);
+        node.greeted(greeting(9, "a:1"));
+    };
+    assert_eq!(second(&reborn), 2, "its state directory is gone");
+    let mut asked = middle();
+    assert!(asked.received(2, "c:1", asks(0)).is_empty(), "in another's name");
+    assert_eq!([2, 0].map(|id| goes_to(asked.received(id, "", asks(id)))), [2, 2]);
+    // Its own vote goes to a lower address alone.
+    let own = |founder| {
+        let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
+        node.greeted(greeting(2, "c:1"));
+        assert!(!node.advance(3_000, Traces::None).is_empty(), "it votes for itself");
+        node.greeted(greeting(0, "a:1"));
+        goes_to(node.received(founder, "", asks(founder)))
+    };
+    assert_eq!((own(0), own(2)), (0, 1));
+}
+
+#[test]
+fn the_others_wait_for_the_lowest_address_and_for_its_conclusion() {
+    let mut node = middle();
+    assert!(node.advance(5_000, Traces::None).is_empty());
+    assert_eq!(node.waits_for(), "a:1 to found the cluster (it has the lowest address)");
+    let genesis = |voter: RaftId| {
+        let voters = vec![(voter, Member::default())];
+        PeerMessage::Genesis(Genesis { cluster_id: "c".into(), voters })
+    };
+    assert!(node.received(0, "a:1", genesis(0)).is_empty(), "without this node");
+    assert!(begins(&node.received(0, "a:1", genesis(1))));
+    assert!(node.received(0, "a:1", genesis(1)).is_empty(), "it is known");
+    let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
+    node.greeted(Greeting { standing, ..greeting(0, "a:1") });
+    assert_eq!(node.advance(5_100, Traces::None).len(), 1, "it begins, and has nothing to keep");
+}
+
+/// It is asked again while it does not answer.
+#[test]
+fn a_node_beside_a_cluster_joins_it_and_founds_none() {
+    let mut node = lowest();
+    let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
+    node.greeted(Greeting { standing, ..greeting(1, "b:1") });
+    let is_join = |output: &FoundingOutput| matches!(output, FoundingOutput::JoinAt { .. });
+    let asks = [100, 599, 600]
+        .map(|now| node.advance(now, Traces::None).iter().filter(|o| is_join(o)).count());
+    assert_eq!(asks, [1, 0, 1]);
+    // A member of it may be at an address that no file names.
+    let founds = |addr: &str| {
+        let heard_of = Some(HeardOf { addr: addr.into(), ..HeardOf::default() });
+        let standing = FoundingStatus { heard_of, ..FoundingStatus::default() };
+        let mut node = lowest();
+        node.greeted(Greeting { standing, ..greeting(2, "c:1") });
+        !node.advance(100, Traces::None).is_empty()
+    };
+    assert!(founds("b:1") && !founds("z:1"), "at b:1 is a node without a cluster");
+}
+
+/// Those that a recovery left behind cannot admit it, and answer as before.
+#[test]
+fn a_fresh_node_joins_the_cluster_that_was_recovered() {
+    let asked = |epochs: [u64; 2]| {
+        let mut node = lowest();
+        for ((addr, number), epoch) in PARTNERS.iter().zip(epochs) {
+            let mut member = greeting(*number, addr);
+            member.standing.cluster_id = Some(String::from("c"));
+            member.standing.cluster_epoch = epoch;
+            node.greeted(member);
+        }
+        let at = |output: FoundingOutput| match output {
+            FoundingOutput::JoinAt { addr, .. } => Some(addr),
+            _ => None,
+        };
+        node.advance(100, Traces::None).into_iter().find_map(at).unwrap_or_default()
+    };
+    assert_eq!([asked([0, 1]), asked([1, 0])], ["c:1", "b:1"]);
+}
+
+/// It knows no arbiter, and passes nothing on. Promise P7.
+#[test]
+fn a_member_that_is_cut_off_keeps_no_fresh_node_outside() {
+    let mut node = lowest();
+    for (addr, number) in PARTNERS {
+        let cluster_id = Some(String::from("c"));
+        let standing = FoundingStatus { cluster_id, ..FoundingStatus::default() };
+        node.greeted(Greeting { standing, ..greeting(*number, addr) });
+    }
+    let mut asked = Vec::new();
+    for turn in 0..50 {
+        for output in node.advance(turn * RETRY_MS, Traces::None) {
+            let FoundingOutput::JoinAt { addr, .. } = output else { continue };
+            asked.push(addr);
+        }
+    }
+    assert_eq!(asked.len(), 50);
+    asked.dedup();
+    assert_eq!(asked, ["c:1", "b:1", "c:1"]);
+}
+
+#[test]
+fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
+    let asked = |node: &mut Founding| {
+        let at = |output: &FoundingOutput| match output {
+            FoundingOutput::Say {
+                message: PeerMessage::FoundingVoteRequest { at, .. }, ..
+            } => at.clone(),
+            _ => None,
+        };
+        node.advance(100, Traces::None).iter().filter_map(at).collect::<Vec<_>>()
+    };
+    let mut returned = lowest();
+    returned.greeted(greeting(9, "b:1"));
+    assert_eq!(asked(&mut returned), ["c:1", "b:1"], "its former self is gone");
+    let mut node = node(0, "a:1", &[("b:1", 1), ("10.0.0.1:1", 1)]);
+    let aliases = vec![String::from("10.0.0.1:1")];
+    node.greeted(Greeting { aliases, ..greeting(1, "b:1") });
+    assert_eq!(asked(&mut node), ["b:1"]);
+}
+
+/// The node that gave the vote knew that its founder stands behind another, and may have given it again. Promise P3.
+#[test]
+fn a_founder_that_gave_way_counts_no_earlier_vote() {
+    let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
+    node.greeted(greeting(2, "c:1"));
+    assert!(!begins(&node.advance(3_000, Traces::None)), "it asks for votes");
+    let vote = PeerMessage::founding_vote(1, 2, Member::default());
+    assert!(node.received(2, "c:1", vote).is_empty());
+    node.greeted(greeting(0, "a:1"));
+    let asks = PeerMessage::FoundingVoteRequest { founder: 0, at: None };
+    assert_eq!(node.received(0, "a:1", asks).len(), 2, "it votes for the lower address");
+    let standing = FoundingStatus { voted_for: Some(2), ..FoundingStatus::default() };
+    node.greeted(Greeting { standing, ..greeting(0, "a:1") });
+    assert!(node.advance(4_000, Traces::None).is_empty(), "that founder will never found");
+    node.gone(0);
+    assert!(!begins(&node.advance(5_000, Traces::None)), "it asks anew");
+}

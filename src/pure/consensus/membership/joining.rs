@@ -1,0 +1,276 @@
+//! Before there is a group: founding it, or being let into one; and which cluster that is.
+use super::founding::{Founding, FoundingOutput};
+use super::founding_record::FoundingRecord;
+use crate::cluster::RaftId;
+use crate::consensus::context::Context;
+use crate::consensus::event::ConsensusEvent;
+use crate::consensus::io::{Options, Outbox, Output};
+use crate::consensus::lease::Promise;
+use crate::consensus::message::{FoundingStatus, Greeting, PeerMessage};
+use crate::consensus::peers::gossip::Gossip;
+use crate::problem::Problem;
+
+/// The way into a cluster.
+pub struct Joining {
+    /// `None`: there is a group, and we are in it.
+    founding: Option<Founding>,
+    record: FoundingRecord,
+    /// The members that we asked to be let in.
+    asked: Vec<String>,
+    /// The reason of the last refusal.
+    refused: Option<String>,
+}
+
+impl Joining {
+    pub fn new(options: &Options) -> Joining {
+        Joining {
+            founding: Some(Founding::new(options)),
+            record: options.founding_record.clone(),
+            asked: Vec::new(),
+            refused: None,
+        }
+    }
+
+    pub fn record(&self) -> &FoundingRecord {
+        &self.record
+    }
+
+    pub fn is_outside(&self) -> bool {
+        self.founding.is_some()
+    }
+
+    /// The obstacle on the way into a cluster, in words.
+    pub fn waits_for(&self) -> Option<String> {
+        match (&self.founding, &self.refused) {
+            (Some(founding), Some(reason)) => Some(format!("{}: {reason}", founding.waits_for())),
+            (Some(founding), None) => Some(founding.waits_for().to_owned()),
+            (None, refused) => refused.clone(),
+        }
+    }
+
+    fn status(&self) -> FoundingStatus {
+        let FoundingRecord { voted_for, cluster_id, cluster_epoch, heard_of, .. } = &self.record;
+        FoundingStatus {
+            cluster_id: cluster_id.clone(),
+            cluster_epoch: *cluster_epoch,
+            voted_for: *voted_for,
+            heard_of: heard_of.clone().filter(|_| cluster_id.is_none()),
+        }
+    }
+
+    pub fn greeted(&mut self, greeting: &Greeting) {
+        if let Some(founding) = &mut self.founding {
+            founding.greeted(greeting.clone());
+        }
+    }
+
+    pub fn gone(&mut self, id: RaftId) {
+        if let Some(founding) = &mut self.founding {
+            founding.gone(id);
+        }
+    }
+
+    /// The node at this address answered, and one side refused the other.
+    pub fn refused_at(&mut self, addr: String, reason: Problem) {
+        if let Some(founding) = &mut self.founding {
+            founding.refused_at(addr, reason);
+        }
+    }
+
+    /// The duties of the founding now, while there is no group.
+    pub fn advance(
+        &mut self,
+        ctx: &Context,
+        gossip: &Gossip,
+        out: &mut Outbox,
+    ) -> Vec<FoundingOutput> {
+        let Some(founding) = &mut self.founding else { return Vec::new() };
+        let outputs = founding.advance(ctx.now, gossip.traces(ctx));
+        if founding.is_blocked() {
+            let waits_for = founding.waits_for().to_owned();
+            out.note_once(ConsensusEvent::FoundingBlocked { waits_for });
+        }
+        outputs
+    }
+
+    /// A message about founding from the node `from`.
+    pub fn received(
+        &mut self,
+        from: RaftId,
+        addr: &str,
+        message: PeerMessage,
+    ) -> Vec<FoundingOutput> {
+        let founding = self.founding.as_mut();
+        founding.map(|founding| founding.received(from, addr, message)).unwrap_or_default()
+    }
+
+    pub fn keep(&mut self, out: &mut Outbox, record: FoundingRecord) {
+        self.record = record;
+        out.keep(self.record.clone());
+        out.push(Output::Greeting(self.status()));
+    }
+
+    /// The lease of this epoch was given back: durable before the outputs of this step.
+    pub fn relinquished(&mut self, out: &mut Outbox, epoch: u64) {
+        self.record.relinquished_epoch = Some(epoch);
+        out.keep(self.record.clone());
+    }
+
+    /// Another promise to a leader without an arbiter is in force: durable before the outputs of this
+    /// step.
+    pub fn promised(&mut self, out: &mut Outbox, promise: Promise) {
+        self.record.promise = Some(promise);
+        out.keep(self.record.clone());
+    }
+
+    /// The promise has ended. Nothing waits for the disk: one that is still there after a restart only
+    /// counts for longer.
+    pub fn promise_ended(&mut self, out: &mut Outbox) {
+        self.record.promise = None;
+        out.keep_later(self.record.clone());
+    }
+
+    /// A cluster exists: ask this member to be let in.
+    pub fn join_at(&mut self, ctx: &Context, out: &mut Outbox, addr: String, cluster_id: String) {
+        let message = PeerMessage::join(ctx.own.id, ctx.own.member.clone());
+        if !ctx.role.is_inside && !self.asked.contains(&addr) {
+            self.asked.push(addr.clone());
+            out.note(ConsensusEvent::JoinRequested { addr: addr.clone(), cluster_id });
+        }
+        out.send(&addr, message);
+    }
+
+    pub fn refused(&mut self, out: &mut Outbox, reason: String) {
+        if self.refused.as_ref() != Some(&reason) {
+            self.refused = Some(reason.clone());
+            out.note(ConsensusEvent::JoinRefused { reason });
+            out.push(Output::Changed);
+        }
+    }
+
+    /// An arbiter let us in: earlier refusals are over.
+    pub fn let_in(&mut self) {
+        self.refused = None;
+    }
+
+    /// There is a group from now on, of this cluster.
+    pub fn enter(&mut self, out: &mut Outbox, cluster_id: String, cluster_epoch: u64) {
+        let cluster_id = Some(cluster_id);
+        self.keep(out, FoundingRecord { cluster_id, cluster_epoch, ..self.record.clone() });
+        self.founding = None;
+    }
+
+    /// There was a group before the restart.
+    pub fn restore(&mut self) {
+        self.founding = None;
+    }
+
+    /// A first voter that was away when the founder concluded is sent the genesis now.
+    pub fn resend_genesis(&self, out: &mut Outbox, greeting: &Greeting) {
+        let Some(genesis) = &self.record.genesis else { return };
+        let waits = greeting.standing.cluster_id.is_none();
+        if waits && genesis.voters.iter().any(|(id, _)| *id == greeting.id) {
+            out.send(&greeting.addr, PeerMessage::Genesis(genesis.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::{ClusterState, Member};
+    use crate::consensus::context::Example;
+    use crate::consensus::message::{Genesis, HeardOf};
+
+    /// Heartbeats and renewals come from the same thread: a slow disk would cost the lease.
+    #[test]
+    fn the_end_of_a_promise_waits_for_no_disk() {
+        let record = FoundingRecord {
+            promise: Some(Promise { epoch: 4, ttl_ms: 2_000 }),
+            ..FoundingRecord::default()
+        };
+        let mut joining = Joining { founding: None, record, asked: Vec::new(), refused: None };
+        let mut out = Outbox::default();
+        joining.promise_ended(&mut out);
+        let without = FoundingRecord::default();
+        let outputs = out.take().persist(|_| Err("nothing waits"));
+        assert_eq!(outputs, Ok(vec![Output::Record(without.into())]));
+        joining.promise_ended(&mut out);
+        joining.relinquished(&mut out, 7);
+        let mut written = None;
+        let outputs = out.take().persist(|record| {
+            written = Some(record);
+            Ok::<_, ()>(())
+        });
+        assert_eq!(outputs, Ok(vec![]), "an older record does not follow a newer one");
+        assert_eq!(written.and_then(|record| record.relinquished_epoch), Some(7));
+    }
+
+    fn inside(record: FoundingRecord) -> Joining {
+        Joining { founding: None, record, asked: Vec::new(), refused: None }
+    }
+
+    fn outputs(out: &mut Outbox) -> usize {
+        out.take().persist(|_| Ok::<(), ()>(())).map_or(0, |outputs| outputs.len())
+    }
+
+    #[test]
+    fn only_a_first_voter_that_was_away_is_sent_the_genesis() {
+        let voters = vec![(2, Member::default())];
+        let genesis = Some(Genesis { cluster_id: "c".into(), voters });
+        let joining = inside(FoundingRecord { genesis, ..FoundingRecord::default() });
+        let is_sent = |id, cluster_id: Option<&str>| {
+            let cluster_id = cluster_id.map(str::to_owned);
+            let standing = FoundingStatus { cluster_id, ..FoundingStatus::default() };
+            let mut out = Outbox::default();
+            joining.resend_genesis(&mut out, &Greeting { id, standing, ..Greeting::default() });
+            outputs(&mut out) > 0
+        };
+        assert!(is_sent(2, None) && !is_sent(2, Some("c")) && !is_sent(3, None));
+    }
+
+    #[test]
+    fn the_same_refusal_is_told_once() {
+        let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());
+        let mut told = |joining: &mut Joining, reason: &str| {
+            joining.refused(&mut out, reason.into());
+            outputs(&mut out)
+        };
+        assert_eq!(["no", "no", "never"].map(|reason| told(&mut joining, reason)), [2, 0, 2]);
+        assert_eq!(joining.waits_for().as_deref(), Some("never"));
+        joining.let_in();
+        assert_eq!(joining.waits_for(), None);
+    }
+
+    #[test]
+    fn a_request_to_be_let_in_is_told_once_for_each_member() {
+        let mut example = Example::of(ClusterState::default());
+        example.role.is_inside = false;
+        let mut joining = inside(FoundingRecord::default());
+        let mut asks = |example: &Example, addr: &str| {
+            let mut out = Outbox::default();
+            joining.join_at(&example.at(1), &mut out, addr.into(), "c".into());
+            outputs(&mut out)
+        };
+        assert_eq!(["a:1", "a:1", "b:1"].map(|addr| asks(&example, addr)), [2, 1, 2]);
+        example.role.is_inside = true;
+        assert_eq!(asks(&example, "a:1"), 1);
+    }
+
+    /// A node inside a cluster shows no other one that it has heard of.
+    #[test]
+    fn a_greeting_shows_the_cluster_that_its_node_is_in_or_heard_of() {
+        let shows = |cluster_id: Option<&str>| {
+            let (cluster_id, heard_of) = (cluster_id.map(str::to_owned), Some(HeardOf::default()));
+            let (mut joining, mut out) = (inside(FoundingRecord::default()), Outbox::default());
+            joining.keep(&mut out, FoundingRecord { cluster_id, heard_of, ..Default::default() });
+            match out.take().persist(|_| Ok::<(), ()>(())).as_deref() {
+                Ok([Output::Greeting(shown)]) => {
+                    (shown.cluster_id.clone(), shown.heard_of.is_some())
+                }
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!((shows(Some("c")), shows(None)), ((Some("c".into()), false), (None, true)));
+    }
+}

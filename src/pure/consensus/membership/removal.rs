@@ -1,0 +1,163 @@
+//! The arbiter carries out what the operator ordered: a lost member goes, or stays with the reason
+//! why. One that answers goes only where the operator insists on it, as its daemon cannot be stopped.
+use raft::eraftpb::ConfChangeType;
+
+use crate::cluster::RaftId;
+use crate::cluster::state::command::Command;
+use crate::consensus::context::Context;
+use crate::consensus::event::ConsensusEvent;
+use crate::consensus::io::Outbox;
+use crate::consensus::peers::gossip::Gossip;
+use crate::consensus::raft::Raft;
+
+/// One removal at a time; whether anything was proposed.
+pub fn carry_out_removal(
+    ctx: &Context,
+    raft: &mut Raft,
+    gossip: &Gossip,
+    out: &mut Outbox,
+) -> bool {
+    // Its leader takes it out of the synchronous set first. That of a standby cluster changes no set.
+    let follows = ctx.cluster.only_follows(ctx.dynamic);
+    let waits =
+        |id: &RaftId| ctx.cluster.removing_alive.contains(id) && ctx.cluster.leader_counts_on(*id);
+    let next = ctx.cluster.removing.iter().find(|(id, _)| follows || !waits(id));
+    let Some((id, name)) = next.map(|(id, name)| (*id, name.clone())) else { return false };
+    match objection(ctx, raft, gossip, (id, &name)) {
+        Some(reason) => raft.put(ctx, Command::KeepMember { id, reason }),
+        // This node hands over first, as one that is to have no vote, and the next arbiter removes it.
+        None if id == ctx.own.id => return false,
+        None => {
+            out.note(ConsensusEvent::RemovalProposed { name, id });
+            raft.change(ConfChangeType::RemoveNode, id, Vec::new());
+        }
+    }
+    true
+}
+
+/// The objections that the state cannot know: that it is alive, or that no majority would be left.
+fn objection(
+    ctx: &Context,
+    raft: &Raft,
+    gossip: &Gossip,
+    (id, name): (RaftId, &str),
+) -> Option<String> {
+    // In a standby cluster the set is of before, and nothing that was acknowledged here depends on it any more.
+    let is_free = ctx.cluster.only_follows(ctx.dynamic) && ctx.cluster.removing_alive.contains(&id);
+    if let Some(objection) = ctx.cluster.objection_to_order(id, is_free) {
+        return Some(objection);
+    }
+    let is_there = gossip.answers(ctx, id) || gossip.recent(ctx, id).is_some();
+    if is_there && !ctx.cluster.removing_alive.contains(&id) {
+        return Some(format!(
+            "{name} answers: stop its daemon first, if it is to go (a member that is heard is removed with \
+             --even-if-alive alone)"
+        ));
+    }
+    let rest: Vec<RaftId> =
+        raft.group()?.voters().iter().copied().filter(|voter| *voter != id).collect();
+    let answer = rest.iter().filter(|voter| gossip.answers(ctx, **voter)).count();
+    (answer * 2 <= rest.len()).then(|| {
+        format!(
+            "without {name} only {answer} of {} voters would answer, which is no majority: start \
+             others first",
+            rest.len()
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::state::{ClusterState, Lease, Member, Purpose, Sync};
+    use crate::consensus::context::Example;
+
+    #[test]
+    fn a_member_goes_only_where_it_is_silent_and_the_rest_decides() {
+        let members = (1..=3).map(|id| (id, Member::default())).collect();
+        let example = Example::of(ClusterState { members, ..ClusterState::default() });
+        let why = |answering: &[RaftId]| {
+            let ctx = example.at(1_000);
+            let gossip = Gossip::with_answers(&ctx, answering);
+            objection(&ctx, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default()
+        };
+        assert_eq!(why(&[2]), "");
+        assert!(why(&[2, 3]).starts_with("n3 answers: stop its daemon first"));
+        assert!(why(&[]).starts_with("without n3 only 1 of 2 voters would answer"));
+    }
+
+    #[test]
+    fn a_member_that_answers_goes_where_that_is_insisted_on() {
+        let members = (1..=3).map(|id| (id, Member::default())).collect();
+        let removing_alive = [3].into();
+        let state = ClusterState { members, removing_alive, ..ClusterState::default() };
+        let (example, raft) = (Example::of(state), Raft::example(3));
+        let stays = |answering: &[RaftId]| {
+            let ctx = example.at(1_000);
+            objection(&ctx, &raft, &Gossip::with_answers(&ctx, answering), (3, "n3")).is_some()
+        };
+        assert_eq!([stays(&[2, 3]), stays(&[3])], [false, true]);
+    }
+
+    /// The next leader could be one that lacks what only this one has confirmed. Promise P2.
+    #[test]
+    fn a_synchronous_standby_goes_when_its_leader_has_let_it_go() {
+        let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });
+        let example = |sync_standby: &[&str], config: Value| {
+            let sync_standby = sync_standby.iter().map(|name| name.to_string()).collect();
+            Example::of(ClusterState {
+                members: (1..=3).map(member).collect(),
+                lease: Some(Lease::new(2, 4, 6_000, Purpose::Lead)),
+                sync: Some(Sync { leader: "n2".into(), sync_standby, ..Sync::default() }),
+                removing: [(3, "n3".to_owned())].into(),
+                removing_alive: [3].into(),
+                config: Some(config),
+                ..ClusterState::default()
+            })
+        };
+        let found = |example: Example| {
+            let (ctx, mut raft) = (example.at(1_000), Raft::example(3));
+            let gossip = Gossip::with_answers(&ctx, &[2, 3]);
+            let may_go = objection(&ctx, &raft, &gossip, (3, "n3")).is_none();
+            (carry_out_removal(&ctx, &mut raft, &gossip, &mut Outbox::default()), may_go)
+        };
+        assert_eq!(found(example(&["n3"], json!({}))), (false, false));
+        assert_eq!(found(example(&["n1"], json!({}))), (true, true));
+        let follows = json!({"standby_cluster": {"host": "10.1.0.1"}});
+        assert_eq!(found(example(&["n3"], follows)), (true, true), "its leader changes no set");
+    }
+
+    /// raft-rs lets a leader that has removed itself lead on, with no place in the group.
+    #[test]
+    fn an_arbiter_that_is_to_go_leaves_that_to_the_next() {
+        let is_proposed = |id: RaftId| {
+            let example = Example::of(ClusterState {
+                members: (1..=3).map(|id| (id, Member::default())).collect(),
+                removing: [(id, String::new())].into(),
+                removing_alive: [id].into(),
+                ..ClusterState::default()
+            });
+            let (ctx, mut raft) = (example.at(1_000), Raft::example(3));
+            let gossip = Gossip::with_answers(&ctx, &[2, 3]);
+            carry_out_removal(&ctx, &mut raft, &gossip, &mut Outbox::default())
+        };
+        assert_eq!([1, 3].map(is_proposed), [false, true]);
+    }
+
+    /// Its Raft may be slow while its PostgreSQL writes.
+    #[test]
+    fn a_member_whose_facts_are_new_stays() {
+        let members = [(3, Member::default())].into();
+        let example = Example::of(ClusterState { members, ..ClusterState::default() });
+        let (then, now) = (example.at(1_000), example.at(5_000));
+        let mut gossip = Gossip::with_answers(&then, &[2, 3]);
+        let facts = Facts { raft_id: 3, ..Facts::default() };
+        gossip.receive(&then, &mut Outbox::default(), facts.into());
+        assert!(!gossip.answers(&now, 3));
+        let why = objection(&now, &Raft::example(3), &gossip, (3, "n3")).unwrap_or_default();
+        assert!(why.starts_with("n3 answers: stop its daemon first"), "{why}");
+    }
+}

@@ -1,0 +1,112 @@
+//! Members that are to get a vote, and voters that are to lose theirs (CON-11, CON-13). The arbiter carries it out,
+//! one at a time.
+use std::cmp::Reverse;
+
+use raft::eraftpb::ConfChangeType;
+
+use crate::cluster::RaftId;
+use crate::consensus::context::Context;
+use crate::consensus::peers::gossip::Gossip;
+use crate::consensus::raft::Raft;
+
+/// Entries a learner may be behind and still become a voter.
+const CAUGHT_UP: u64 = 20;
+
+/// Gives a learner a vote, where there is one to be had; whether anything was proposed.
+pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool {
+    if raft.voters().len() >= ctx.voters_max() {
+        return false;
+    }
+    let Some(id) = learner_that_can_vote(ctx, raft, gossip) else { return false };
+    raft.change(ConfChangeType::AddNode, id, Vec::new());
+    true
+}
+
+/// A learner that is there, stays, may vote, and has nearly the whole log.
+pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
+    let group = raft.group()?;
+    let last = group.log().last().0;
+    group.learners().into_iter().find(|id| {
+        let caught_up = group
+            .progress(*id)
+            .is_some_and(|(at, recent)| recent && at > 0 && at + CAUGHT_UP >= last);
+        let stays = ctx.cluster.members.get(id).is_some_and(|m| !m.left);
+        let may = !ctx.cluster.is_without_vote(*id);
+        caught_up && stays && may && !gossip.is_leaving(*id) && gossip.is_reachable(ctx, *id)
+    })
+}
+
+/// A voter that is to have no vote, if the others that answer are a majority without it.
+pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
+    let voters = raft.voters();
+    let ordered = voters.iter().copied().find(|id| ctx.cluster.is_without_vote(*id));
+    let id = ordered.or_else(|| beyond_the_limit(ctx, voters, gossip))?;
+    let others = || voters.iter().filter(|other| **other != id);
+    let answer = others().filter(|other| gossip.answers(ctx, **other)).count();
+    (answer * 2 > others().count()).then_some(id)
+}
+
+/// Returns the voter that loses its vote while there are too many. A silent voter goes first. The
+/// lease holder goes last, and before it a witness, which exists only to vote.
+///
+/// This also reduces the voters of a new cluster. All founders vote at first, because the choice of
+/// the node that initializes the cluster must consider each of their data directories.
+fn beyond_the_limit(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<RaftId> {
+    let max = ctx.voters_max().max(1);
+    let holder = ctx.cluster.lease.as_ref().map(|lease| lease.holder);
+    let rank = |id: &RaftId| {
+        let is_witness = ctx.cluster.members.get(id).is_some_and(|member| member.witness);
+        (Some(*id) == holder, gossip.answers(ctx, *id), is_witness, Reverse(*id))
+    };
+    let candidates = voters.iter().copied().filter(|id| *id != ctx.own.id);
+    candidates.filter(|_| voters.len() > max).min_by_key(rank)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::{ClusterState, Lease, Member, Purpose};
+    use crate::consensus::context::Example;
+
+    /// The voter of five that loses its vote: node 1 arbitrates, and node 5 leads.
+    fn loser(silent: &[RaftId], ordered: Option<RaftId>, voters_max: u64) -> Option<RaftId> {
+        let member = |id: RaftId| (id, Member { witness: id == 4, ..Member::default() });
+        let example = Example::of(ClusterState {
+            members: (1..=5).map(member).collect(),
+            lease: Some(Lease::new(5, 4, 6_000, Purpose::Lead)),
+            config: Some(serde_json::json!({ "voters_max": voters_max })),
+            without_vote: ordered.into_iter().collect(),
+            ..ClusterState::default()
+        });
+        let answering: Vec<RaftId> = (2..=5).filter(|id| !silent.contains(id)).collect();
+        let ctx = example.at(1_000);
+        superfluous(&ctx, &Raft::example(5), &Gossip::with_answers(&ctx, &answering))
+    }
+
+    #[test]
+    fn of_too_many_voters_a_silent_one_goes_first_and_a_witness_last() {
+        assert_eq!((loser(&[], None, 5), loser(&[], None, 3)), (None, Some(3)));
+        assert_eq!((loser(&[2], None, 3), loser(&[2, 4], None, 3)), (Some(2), Some(2)));
+        assert_eq!(loser(&[4], None, 3), Some(4));
+        assert_eq!(loser(&[], Some(2), 5), Some(2), "the operator's order");
+        assert_eq!(loser(&[2, 3, 4], None, 3), None, "the rest would decide nothing");
+    }
+
+    #[test]
+    fn limit_in_the_file_applies_unless_the_dynamic_configuration_has_one() {
+        let loser = |voters, in_file, dynamic| {
+            let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+            let mut example = Example::of(ClusterState { lease, ..ClusterState::default() });
+            (example.own.voters_max, example.dynamic.voters_max) = (in_file, dynamic);
+            let ctx = example.at(1_000);
+            superfluous(&ctx, &Raft::example(voters), &Gossip::with_answers(&ctx, &[2, 3, 4, 5, 6]))
+        };
+        assert_eq!([loser(6, 5, None), loser(5, 5, None)], [Some(6), None]);
+        assert_eq!(loser(6, 5, Some(7)), None);
+        assert_eq!(
+            [loser(3, 1, None), loser(2, 1, None)],
+            [Some(3), Some(2)],
+            "the holder is last"
+        );
+    }
+}

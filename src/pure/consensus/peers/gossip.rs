@@ -1,0 +1,298 @@
+//! Soft knowledge of the other nodes, beside the log: greetings, facts, and when each last
+//! answered.
+//!
+//! Soft state: a restart forgets it, and every node sends its facts again with each cycle and to
+//! each peer that connects. What a failover needs is collected anew by the arbiter.
+use std::collections::BTreeMap;
+
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::state::CopyId;
+use crate::cluster::{Millis, RaftId};
+use crate::consensus::context::Context;
+use crate::consensus::io::{Outbox, Output};
+use crate::consensus::membership::founding::Traces;
+use crate::consensus::message::{Book, Greeting, PeerMessage};
+use crate::postgres::guc::sync_standby_names;
+use crate::postgres::wal::lsn::Lsn;
+use crate::shared::Shared;
+use crate::view::Heard;
+
+/// Older facts of this node replace newer ones only after this long: its serials began anew.
+const OUTDATED_MS: Millis = 60_000;
+
+/// Greetings, facts and books of the peers, and the facts that they are sent.
+pub struct Gossip {
+    /// Of the peers that are connected.
+    pub(crate) greetings: BTreeMap<RaftId, Greeting>,
+    /// The time of each one's last Raft message: a connection outlives the one at its other end.
+    answered: BTreeMap<RaftId, Millis>,
+    /// Of those that are gone: their last Raft message, if there was one, and the end of the connection.
+    parted: BTreeMap<RaftId, (Option<Millis>, Millis)>,
+    /// The latest facts of every member that sent any; our own included.
+    received: BTreeMap<RaftId, Heard>,
+    /// The time since which this daemon has been able to receive facts.
+    pub(crate) started_at: Millis,
+    /// The latest facts about this node, as they are sent.
+    own: Shared<Facts>,
+    /// The time since which our PostgreSQL has served no client, and nothing else is done with it; `None`: it serves.
+    down_since: Option<Millis>,
+    /// The arbiter that asked for fresh facts, and its round.
+    asked_by: Option<(RaftId, u64)>,
+    /// The books of members, as they sent them.
+    pub(crate) books: BTreeMap<RaftId, Book>,
+    /// Raft address of the last node that was not let in: it must be told why.
+    pub(crate) turned_away: Option<String>,
+}
+
+impl Gossip {
+    pub fn new(id: RaftId) -> Gossip {
+        Gossip {
+            greetings: BTreeMap::new(),
+            answered: BTreeMap::new(),
+            parted: BTreeMap::new(),
+            received: BTreeMap::new(),
+            started_at: 0,
+            own: Facts { raft_id: id, ..Facts::default() }.into(),
+            down_since: None,
+            asked_by: None,
+            books: BTreeMap::new(),
+            turned_away: None,
+        }
+    }
+
+    /// The latest facts of every member that sent any; our own included.
+    pub fn received(&self) -> &BTreeMap<RaftId, Heard> {
+        &self.received
+    }
+
+    pub fn facts_of(&self, id: RaftId) -> Option<&Facts> {
+        self.received.get(&id).map(|received| &*received.facts)
+    }
+
+    pub fn greeting_of(&self, id: RaftId) -> Option<&Greeting> {
+        self.greetings.get(&id)
+    }
+
+    pub fn is_connected(&self, id: RaftId) -> bool {
+        self.greetings.contains_key(&id)
+    }
+
+    pub fn is_reachable(&self, ctx: &Context, id: RaftId) -> bool {
+        id == ctx.own.id || self.is_connected(id)
+    }
+
+    /// Not only connected: a connection ends long after the host at its other end.
+    pub fn answers(&self, ctx: &Context, id: RaftId) -> bool {
+        let lately = |at: &Millis| ctx.now <= at + ctx.answer_ms_max();
+        id == ctx.own.id || self.is_reachable(ctx, id) && self.answered.get(&id).is_some_and(lately)
+    }
+
+    /// The node's last Raft message came after this instant.
+    pub fn has_answered_since(&self, id: RaftId, since: Millis) -> bool {
+        self.answered.get(&id) > Some(&since)
+    }
+
+    /// Returns the latest facts of a connected member, unless they have expired.
+    pub fn recent(&self, ctx: &Context, id: RaftId) -> Option<&Facts> {
+        let received = self.received.get(&id).filter(|h| h.is_current(ctx.now, ctx.ttl_ms()))?;
+        self.is_reachable(ctx, id).then_some(&received.facts)
+    }
+
+    /// The node is about to stop, or has asked to give up its vote.
+    pub fn is_leaving(&self, id: RaftId) -> bool {
+        self.facts_of(id).is_some_and(|facts| facts.leaving)
+    }
+
+    /// The newest timeline that any member is on, or that its files were last seen on; 0: none is known. A server that
+    /// was promoted by hand may have ended before it was asked.
+    pub fn newest_timeline(&self, ctx: &Context) -> u32 {
+        let of_files = |data: &DataDirectory| match data {
+            DataDirectory::Present { system_identifier, timeline, .. }
+                if ctx.cluster.system_identifier() == Some(system_identifier.as_str()) =>
+            {
+                *timeline
+            }
+            _ => 0,
+        };
+        let answered = |h: &Heard| h.facts.sql.as_ref().map_or(0, |sql| sql.timeline);
+        let on = |h: &Heard| answered(h).max(of_files(&h.facts.data));
+        self.received.values().map(on).max().unwrap_or(0)
+    }
+
+    pub fn addr_of(&self, ctx: &Context, id: RaftId) -> Option<String> {
+        let greeted = self.greetings.get(&id).map(|g| g.addr.clone());
+        greeted.or_else(|| ctx.cluster.members.get(&id).map(|m| m.raft_addr.clone()))
+    }
+
+    /// Traces of an earlier cluster in the data of this node and of those it is connected to.
+    pub fn traces(&self, ctx: &Context) -> Traces {
+        let peers = self.greetings.values().map(|peer| (peer.id, &peer.name));
+        let all: Vec<_> =
+            std::iter::once((ctx.own.id, &ctx.own.member.name)).chain(peers).collect();
+        let facts = |id: RaftId| match id == ctx.own.id {
+            true => Some(&*self.own).filter(|own| own.serial > 0),
+            false => self.facts_of(id),
+        };
+        if let Some((_, name)) = all.iter().find(|(id, _)| facts(*id).is_some_and(|f| f.copy != 0))
+        {
+            return Traces::Managed(name.to_string());
+        }
+        let unknown = |id: RaftId| {
+            // A witness has no data.
+            facts(id).is_none_or(|f| f.has_postgres && f.data == DataDirectory::Unknown)
+        };
+        let silent = all.iter().find(|(id, _)| unknown(*id));
+        silent.map_or(Traces::None, |(_, name)| Traces::Unknown(name.to_string()))
+    }
+
+    pub fn send(&self, ctx: &Context, out: &mut Outbox, to: RaftId, message: PeerMessage) {
+        if let Some(addr) = self.addr_of(ctx, to) {
+            out.push(Output::SendPeer { addr, message });
+        }
+    }
+
+    pub fn send_to_all(&self, out: &mut Outbox, message: &PeerMessage) {
+        self.greetings.values().for_each(|peer| out.send(&peer.addr, message.clone()));
+    }
+
+    /// A peer connected, or its greeting changed: it knows nothing of this node yet.
+    pub fn greeted(&mut self, ctx: &Context, out: &mut Outbox, greeting: Greeting) {
+        if self.own.serial > 0 {
+            out.send(&greeting.addr, PeerMessage::Facts(self.own.clone()));
+        }
+        if ctx.role.is_inside {
+            out.send(&greeting.addr, PeerMessage::Book(Gossip::book(ctx)));
+        }
+        self.parted.remove(&greeting.id);
+        self.greetings.retain(|id, old| old.addr != greeting.addr || *id == greeting.id);
+        self.greetings.insert(greeting.id, greeting);
+        out.push(Output::Changed);
+    }
+
+    pub fn gone(&mut self, now: Millis, id: RaftId) {
+        self.greetings.remove(&id);
+        let answered = self.answered.remove(&id);
+        self.parted.entry(id).or_insert((answered, now));
+    }
+
+    /// The node's last message: by Raft, or its facts.
+    pub fn last_sign(&self, id: RaftId) -> Option<Millis> {
+        let parted = self.parted.get(&id).and_then(|(answered, _)| *answered);
+        let facts = self.received.get(&id).map(|heard| heard.heard_at);
+        self.answered.get(&id).copied().max(parted).max(facts)
+    }
+
+    /// The end of the last connection to a node that is gone.
+    pub fn parted_at(&self, id: RaftId) -> Option<Millis> {
+        self.parted.get(&id).map(|(_, at)| *at)
+    }
+
+    /// A Raft message of this node arrived.
+    pub fn note_answer(&mut self, now: Millis, from: RaftId) {
+        self.answered.insert(from, now);
+    }
+
+    /// True of facts that are newer than what is known, or come from another node, which orders its
+    /// own.
+    pub fn is_news(&self, ctx: &Context, facts: &Facts) -> bool {
+        let known = self.received.get(&facts.raft_id);
+        let older = known.is_some_and(|k| k.facts.serial > facts.serial && facts.serial != 0);
+        let lived = known.is_some_and(|k| ctx.now < k.heard_at + OUTDATED_MS);
+        !(older && lived && facts.raft_id == ctx.own.id)
+    }
+
+    pub fn receive(&mut self, ctx: &Context, out: &mut Outbox, facts: Shared<Facts>) {
+        // A node that has lost its state directory comes back under another id: what its former
+        // self sent is over.
+        let (id, greetings) = (facts.raft_id, &self.greetings);
+        let is_over = |other: &RaftId| *other != id && !greetings.contains_key(other);
+        self.received.retain(|other, old| old.facts.name != facts.name || !is_over(other));
+        self.received.insert(facts.raft_id, Heard { facts, heard_at: ctx.now });
+        out.push(Output::Changed);
+    }
+
+    /// The latest facts about this node arrived; completed as they are sent.
+    pub fn describe(&mut self, ctx: &Context, mut own: Facts, leaving: bool) -> Shared<Facts> {
+        let waits = self.waits(&own);
+        self.note_service(ctx.now, &own);
+        (own.raft_id, own.leaving) = (ctx.own.id, leaving);
+        if let (Some(sql), Some(waits)) = (&mut own.sql, waits) {
+            (sql.waits_since, sql.waits_for) = waits;
+        }
+        self.own = own.into();
+        self.own.clone()
+    }
+
+    /// A rewind, or a restart by order, takes as long as it takes.
+    fn note_service(&mut self, now: Millis, own: &Facts) {
+        let rests = matches!(own.phase, Phase::Idle | Phase::LeadingStandby);
+        let serves = own.sql.is_some() || own.sql_failure.is_some();
+        self.down_since = (rests && !serves).then(|| self.down_since.unwrap_or(now));
+    }
+
+    /// Our PostgreSQL has served no client for longer than `at_most` ms.
+    pub fn is_down(&self, now: Millis, at_most: Millis) -> bool {
+        self.down_since.is_some_and(|since| now > since.saturating_add(at_most))
+    }
+
+    /// Since when (in WAL) this primary waits for the synchronous standbys that it names, and for
+    /// which copies: of one that was made anew it is not known what it was when it was waited for
+    /// before.
+    fn waits(&self, now: &Facts) -> Option<(Lsn, BTreeMap<String, CopyId>)> {
+        let sql = now.sql.as_ref().filter(|sql| !sql.in_recovery)?;
+        let (_, named) =
+            sync_standby_names::read(&sql.synchronous_standby_names).unwrap_or_default();
+        let facts = self.received.values().map(|received| &*received.facts);
+        let named = facts.filter(|facts| named.contains(&facts.name));
+        let copies: BTreeMap<String, CopyId> =
+            named.map(|facts| (facts.name.clone(), facts.copy)).collect();
+        let same = self.own.sql.as_ref().filter(|old| {
+            !old.in_recovery
+                && old.synchronous_standby_names == sql.synchronous_standby_names
+                && old.postmaster_start_time == sql.postmaster_start_time
+                && old.waits_for == copies
+        });
+        Some((same.map_or(sql.flush_lsn, |old| old.waits_since), copies))
+    }
+
+    /// Sends the own facts: to the arbiter that asked for this round, else to all.
+    pub fn send_own(&mut self, ctx: &Context, out: &mut Outbox) {
+        let message = PeerMessage::Facts(self.own.clone());
+        match self.asked_by.filter(|(_, round)| self.own.round == *round) {
+            Some((arbiter, _)) => {
+                self.asked_by = None;
+                self.send(ctx, out, arbiter, message);
+            }
+            None => self.send_to_all(out, &message),
+        }
+    }
+
+    /// This node is about to stop; its facts, as they are sent from now on.
+    pub fn set_leaving(&mut self) -> Shared<Facts> {
+        self.own.leaving = true;
+        self.own.clone()
+    }
+
+    /// A member asks to leave: until its next life sends facts, it shall not vote again.
+    pub fn note_leaving(&mut self, id: RaftId) {
+        if let Some(received) = self.received.get_mut(&id) {
+            received.facts.leaving = true;
+        }
+    }
+
+    /// The arbiter asks for fresh facts; they go to it alone.
+    pub fn asked(&mut self, out: &mut Outbox, from: Option<RaftId>, round: u64) {
+        self.asked_by = from.map(|from| (from, round));
+        out.push(Output::AskFresh { round });
+    }
+
+    pub fn forget(&mut self, id: RaftId) {
+        self.parted.remove(&id);
+        self.received.remove(&id);
+    }
+}
+
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod waiting_tests;

@@ -1,0 +1,268 @@
+//! What a node knows of the others, and for how long.
+use super::*;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::state::{ClusterState, Initialize, Member};
+use crate::consensus::context::{Example, Role};
+use crate::consensus::message::Named;
+
+impl Gossip {
+    /// Of node 1, to which these have sent a Raft message just now.
+    pub fn with_answers(ctx: &Context, of: &[RaftId]) -> Gossip {
+        let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
+        for id in of {
+            gossip.greeted(ctx, &mut out, greeting(*id));
+            gossip.note_answer(ctx.now, *id);
+        }
+        gossip
+    }
+}
+
+fn greeting(id: RaftId) -> Greeting {
+    Greeting { id, name: format!("n{id}"), addr: format!("n{id}:1"), ..Greeting::default() }
+}
+
+fn facts(raft_id: RaftId, serial: u64) -> Facts {
+    let name = format!("n{raft_id}");
+    Facts { raft_id, name, serial, has_postgres: true, ..Facts::default() }
+}
+
+/// Addresses that something was sent to.
+fn sent(out: &mut Outbox) -> Vec<String> {
+    let outputs = out.take().persist(|_| Ok::<(), ()>(())).expect("nothing is written");
+    let to = |output| match output {
+        Output::SendPeer { addr, .. } => Some(addr),
+        _ => None,
+    };
+    outputs.into_iter().filter_map(to).collect()
+}
+
+/// A connection stands for long after the host at its other end is gone.
+#[test]
+fn a_node_that_answers_is_connected_and_was_heard_lately() {
+    let example = Example::of(ClusterState::default());
+    let mut gossip = Gossip::new(1);
+    gossip.note_answer(1_000, 2);
+    assert!(!gossip.answers(&example.at(1_000), 2), "it is not connected");
+    let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
+    assert!(gossip.answers(&example.at(2_200), 2) && !gossip.answers(&example.at(2_201), 2));
+    assert!(gossip.answers(&example.at(9_000), 1), "itself");
+    assert!(gossip.has_answered_since(2, 999) && !gossip.has_answered_since(2, 1_000));
+    assert!(!gossip.has_answered_since(3, 0));
+    assert!(gossip.is_reachable(&example.at(1), 1) && !gossip.is_reachable(&example.at(1), 3));
+    gossip.gone(2_000, 2);
+    assert!(!gossip.is_connected(2));
+}
+
+#[test]
+fn old_facts_and_those_of_a_node_that_is_gone_mean_nothing() {
+    let config = Some(serde_json::json!({"ttl": 30, "loop_wait": 5}));
+    for (config, bound) in [(None, 5_999), (config, 29_999)] {
+        let example = Example::of(ClusterState { config, ..ClusterState::default() });
+        let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
+        gossip.receive(&example.at(1_000), &mut Outbox::default(), facts(2, 1).into());
+        let is_recent = |gossip: &Gossip, now| gossip.recent(&example.at(now), 2).is_some();
+        assert!(is_recent(&gossip, 1_000 + bound) && !is_recent(&gossip, 1_001 + bound));
+        gossip.gone(1_500, 2);
+        assert!(!is_recent(&gossip, 1_500));
+    }
+}
+
+#[test]
+fn the_last_sign_of_a_node_outlives_its_connection() {
+    let example = Example::of(ClusterState::default());
+    let mut gossip = Gossip::with_answers(&example.at(1_000), &[2]);
+    assert_eq!((gossip.last_sign(2), gossip.last_sign(3)), (Some(1_000), None));
+    gossip.receive(&example.at(1_500), &mut Outbox::default(), facts(2, 1).into());
+    assert_eq!(gossip.last_sign(2), Some(1_500));
+    gossip.note_answer(1_700, 2);
+    assert_eq!(gossip.parted_at(2), None);
+    gossip.gone(2_000, 2);
+    gossip.gone(2_500, 2);
+    assert_eq!((gossip.last_sign(2), gossip.parted_at(2)), (Some(1_700), Some(2_000)));
+    gossip.greeted(&example.at(3_000), &mut Outbox::default(), greeting(2));
+    assert_eq!(gossip.parted_at(2), None);
+    gossip.forget(2);
+    assert_eq!(gossip.last_sign(2), None);
+}
+
+/// The own polls may end in another order than they began, and a daemon counts anew after its start.
+#[test]
+fn only_older_facts_about_oneself_are_no_news() {
+    let example = Example::of(ClusterState::default());
+    let mut gossip = Gossip::new(1);
+    for id in [1, 2] {
+        gossip.receive(&example.at(1_000), &mut Outbox::default(), facts(id, 5).into());
+    }
+    let is_news = |now, id, serial| gossip.is_news(&example.at(now), &facts(id, serial));
+    assert!(!is_news(60_999, 1, 4) && is_news(61_000, 1, 4));
+    assert!(is_news(2_000, 1, 5) && is_news(2_000, 1, 0) && is_news(2_000, 2, 4));
+}
+
+/// A partner is dialled at the address of our file, and may have another in its own. A word about an address counts
+/// for nothing.
+/// Spec: SEC-9.
+#[test]
+fn a_partner_answers_at_its_address_and_does_not_only_claim_it() {
+    let mut example = Example::of(ClusterState::default());
+    example.own.partners = vec!["10.0.0.2:1".into()];
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let mut gossip = Gossip::new(1);
+    let aliases = example.own.partners.clone();
+    gossip.greeted(&ctx, &mut out, Greeting { aliases, ..greeting(2) });
+    gossip.greeted(&ctx, &mut out, Greeting { raft_addr: "10.0.0.2:1".into(), ..greeting(3) });
+    assert!(gossip.is_connected(2) && gossip.is_connected(3));
+    assert!(gossip.is_known(&ctx, 2) && !gossip.is_known(&ctx, 3));
+}
+
+#[test]
+fn a_node_that_returns_under_another_id_replaces_its_former_self() {
+    let example = Example::of(ClusterState::default());
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let mut gossip = Gossip::with_answers(&ctx, &[2, 4]);
+    gossip.greeted(&ctx, &mut out, Greeting { id: 3, ..greeting(2) });
+    assert_eq!([2, 3, 4].map(|id| gossip.is_connected(id)), [false, true, true]);
+    for (id, name) in [(2, "n2"), (4, "n4"), (3, "n2")] {
+        gossip.receive(&ctx, &mut out, Facts { name: name.into(), ..facts(id, 1) }.into());
+    }
+    assert_eq!(gossip.received().keys().copied().collect::<Vec<_>>(), [3, 4]);
+    gossip.receive(&ctx, &mut out, Facts { name: "n4".into(), ..facts(5, 1) }.into());
+    let known = gossip.received().keys().copied().collect::<Vec<_>>();
+    assert_eq!(known, [3, 4, 5], "the other of this name is still there");
+}
+
+#[test]
+fn fresh_facts_go_to_the_arbiter_that_asked_and_others_to_all() {
+    let example = Example::of(ClusterState::default());
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let mut gossip = Gossip::with_answers(&ctx, &[2, 3]);
+    Gossip::new(1).greeted(&ctx, &mut out, greeting(2));
+    assert_eq!(sent(&mut out), ["n2:1"], "the members, and no facts yet");
+    let mut tells = |gossip: &mut Gossip, round| {
+        gossip.describe(&ctx, Facts { round, ..facts(1, 1) }, false);
+        gossip.send_own(&ctx, &mut out);
+        sent(&mut out)
+    };
+    assert_eq!(tells(&mut gossip, 0), ["n2:1", "n3:1"]);
+    gossip.asked(&mut Outbox::default(), Some(3), 9);
+    assert_eq!(tells(&mut gossip, 8), ["n2:1", "n3:1"], "of an earlier round");
+    assert_eq!(tells(&mut gossip, 9), ["n3:1"]);
+    assert_eq!(tells(&mut gossip, 9), ["n2:1", "n3:1"], "it was answered");
+    gossip.greeted(&ctx, &mut out, greeting(4));
+    assert_eq!(sent(&mut out), ["n4:1", "n4:1"], "facts and members, which it does not know yet");
+}
+
+#[test]
+fn data_that_was_managed_or_not_looked_at_leaves_traces() {
+    let mut example = Example::of(ClusterState::default());
+    example.own.member.name = "n1".into();
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let mut gossip = Gossip::new(1);
+    assert_eq!(gossip.traces(&ctx), Traces::Unknown("n1".into()));
+    let empty = DataDirectory::Empty;
+    gossip.describe(&ctx, Facts { data: empty.clone(), ..facts(1, 1) }, false);
+    assert_eq!(gossip.traces(&ctx), Traces::None);
+    gossip.greeted(&ctx, &mut out, greeting(2));
+    let n2 = || String::from("n2");
+    assert_eq!(gossip.traces(&ctx), Traces::Unknown(n2()), "it has said nothing yet");
+    for (theirs, found) in [
+        (facts(2, 1), Traces::Unknown(n2())),
+        (Facts { has_postgres: false, ..facts(2, 2) }, Traces::None),
+        (Facts { data: empty.clone(), ..facts(2, 3) }, Traces::None),
+        (Facts { data: empty, copy: 7, ..facts(2, 4) }, Traces::Managed(n2())),
+    ] {
+        gossip.receive(&ctx, &mut out, theirs.into());
+        assert_eq!(gossip.traces(&ctx), found);
+    }
+}
+
+#[test]
+fn nodes_that_leave_and_the_newest_timeline_are_known_by_facts() {
+    let example = Example::of(ClusterState::default());
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let mut gossip = Gossip::new(1);
+    assert_eq!(gossip.newest_timeline(&ctx), 0);
+    for (id, timeline) in [(2, 4), (3, 3)] {
+        let sql = Some(SqlFacts { timeline, ..SqlFacts::default() });
+        gossip.receive(&ctx, &mut out, Facts { sql, ..facts(id, 1) }.into());
+    }
+    assert_eq!(gossip.newest_timeline(&ctx), 4);
+    gossip.note_leaving(2);
+    assert!(gossip.is_leaving(2) && !gossip.is_leaving(3));
+    assert!(gossip.set_leaving().leaving);
+}
+
+/// It was promoted by hand, and ended before it was asked. A leader that began the same timeline at the same place would
+/// be followed by it, though it has commits of its own.
+#[test]
+fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
+    let initialize = Initialize::Done { system_identifier: String::from("7") };
+    let example = Example::of(ClusterState { initialize, ..ClusterState::default() });
+    let (ctx, mut out) = (example.at(1_000), Outbox::default());
+    let newest = |system_identifier: &str, out: &mut Outbox| {
+        let mut gossip = Gossip::new(1);
+        let data = DataDirectory::Present {
+            system_identifier: system_identifier.into(),
+            timeline: 5,
+            lsn: Lsn(900),
+            was_primary: true,
+            clean: false,
+        };
+        gossip.receive(&ctx, out, Facts { data, ..facts(2, 1) }.into());
+        let sql = Some(SqlFacts { timeline: 4, ..SqlFacts::default() });
+        gossip.receive(&ctx, out, Facts { sql, ..facts(3, 1) }.into());
+        gossip.newest_timeline(&ctx)
+    };
+    assert_eq!(newest("7", &mut out), 5);
+    assert_eq!(newest("8", &mut out), 4, "they are another cluster's");
+}
+
+/// Else a process with a member's key could make every node dial the whole network.
+/// Spec: SEC-9.
+#[test]
+fn a_book_of_a_whole_network_is_none() {
+    let book = |names: u64| (1..=names).map(|id| (id, Named::At(format!("h{id}:1")))).collect();
+    let mut gossip = Gossip::new(1);
+    assert!(gossip.note_book(2, book(5)) && !gossip.note_book(2, book(5)));
+    assert!(!gossip.note_book(2, book(100_000)));
+    assert_eq!(gossip.books[&2].len(), 5, "the one before still counts");
+}
+
+/// One that was removed names no other any more.
+#[test]
+fn only_members_name_members() {
+    let is_known = |members: &[RaftId]| {
+        let members = members.iter().map(|id| (*id, Member::default())).collect();
+        let example = Example::of(ClusterState { members, ..ClusterState::default() });
+        let mut gossip = Gossip::new(1);
+        assert!(gossip.note_book(2, [(4, Named::At("n4:1".into()))].into()));
+        gossip.is_known(&example.at(1), 4)
+    };
+    assert!(is_known(&[1, 2]) && !is_known(&[1]));
+}
+
+/// Its facts would stay for good, and a leader take it for a synchronous standby: no member could lead after that one.
+/// Spec: SEC-16.
+#[test]
+fn a_member_that_was_removed_is_heard_no_more() {
+    let is_heard = |removed: Vec<RaftId>| {
+        let members = [1, 2].map(|id| (id, Member::default())).into();
+        let cluster = ClusterState { members, removed, ..ClusterState::default() };
+        let (example, mut gossip) = (Example::of(cluster), Gossip::new(1));
+        assert!(gossip.note_book(2, [(4, Named::At("n4:1".into()))].into()));
+        gossip.may_send(&example.at(1), 4, &PeerMessage::Facts(facts(4, 1).into()))
+    };
+    assert!(is_heard(vec![]) && !is_heard(vec![4]));
+}
+
+/// Every member that its log names may have been replaced while this node was away.
+#[test]
+fn a_partner_that_does_not_count_is_told_of_where_no_arbiter_is_known() {
+    let mut example = Example::of(ClusterState::default());
+    example.own.partners = vec!["n2:1".into()];
+    let gossip = Gossip::with_answers(&example.at(1), &[2, 3]);
+    let mut tells = |is_inside, arbiter, id| {
+        example.role = Role { is_inside, arbiter, ..Role::default() };
+        gossip.unknown_partner(&example.at(1), id).is_some()
+    };
+    assert!(tells(true, 0, 2) && !tells(true, 1, 2) && !tells(false, 0, 2) && !tells(true, 0, 3));
+}

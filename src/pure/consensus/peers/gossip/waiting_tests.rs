@@ -1,0 +1,53 @@
+//! How long commits have been waiting for standbys, as the facts of a primary tell.
+use super::*;
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::state::ClusterState;
+use crate::consensus::context::{Example, Role, Settings};
+
+/// PostgreSQL does not say it, and who may lead depends on it. Promise P2.
+#[test]
+fn a_primary_tells_since_when_it_waits_for_which_copies() {
+    let (own, cluster) = (Settings::example(1), ClusterState::default());
+    let (dynamic, role) = (cluster.dynamic(), Role::default());
+    let ctx = Context { now: 1, wall: "", own: &own, cluster: &cluster, dynamic: &dynamic, role };
+    let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
+    let mut waits = |copy, names: &str, flushed| {
+        let standby = Facts { raft_id: 2, name: "b".into(), copy, ..Facts::default() };
+        gossip.receive(&ctx, &mut out, standby.into());
+        let sql = SqlFacts {
+            synchronous_standby_names: names.into(),
+            flush_lsn: Lsn(flushed),
+            ..SqlFacts::default()
+        };
+        let own = gossip.describe(&ctx, Facts { sql: Some(sql), ..Facts::default() }, false);
+        let told = own.sql.clone().expect("they were given");
+        (told.waits_since.0, told.waits_for.into_values().collect::<Vec<CopyId>>())
+    };
+    assert_eq!(waits(5, "b", 100), (100, vec![5]));
+    assert_eq!(waits(5, "b", 200), (100, vec![5]), "it waits on");
+    assert_eq!(waits(6, "b", 300), (300, vec![6]), "the standby was copied anew");
+    assert_eq!(waits(6, "c", 400), (400, vec![]), "another is named");
+}
+
+/// It may have acknowledged something alone in between. Promise P2.
+#[test]
+fn since_when_commits_wait_is_known_of_one_server_alone() {
+    let (example, mut gossip) = (Example::of(ClusterState::default()), Gossip::new(1));
+    let mut waits_since = |in_recovery, started: &str, flushed| {
+        let sql = SqlFacts {
+            in_recovery,
+            postmaster_start_time: started.into(),
+            synchronous_standby_names: "b".into(),
+            flush_lsn: Lsn(flushed),
+            ..SqlFacts::default()
+        };
+        let own = Facts { sql: Some(sql), ..Facts::default() };
+        let told = gossip.describe(&example.at(1), own, false);
+        told.sql.as_ref().map(|sql| sql.waits_since.0)
+    };
+    assert_eq!(waits_since(false, "07:00", 100), Some(100));
+    assert_eq!(waits_since(false, "07:00", 200), Some(100));
+    assert_eq!(waits_since(false, "08:00", 300), Some(300), "it was started again");
+    waits_since(true, "09:00", 0);
+    assert_eq!(waits_since(false, "09:00", 400), Some(400), "it was a standby");
+}

@@ -1,0 +1,7 @@
+//! Tracks the other nodes: their reports, addresses, keys and reachability.
+pub(crate) mod dial_targets;
+pub mod gossip;
+pub(crate) mod links;
+pub(crate) mod reach;
+pub(crate) mod relayed;
+pub(crate) mod trust;

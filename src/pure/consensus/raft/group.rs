@@ -1,0 +1,325 @@
+//! One raft-rs node as a value: entries to write, messages to send, entries that were committed.
+mod ready;
+
+use std::collections::BTreeMap;
+
+use raft::eraftpb::{
+    ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType,
+};
+use raft::{Config, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
+
+pub use self::ready::Round;
+pub use super::entry::LogWrite;
+use super::entry::change_of;
+use super::log::MemoryLog;
+use super::message_filter;
+use super::unpersisted::HeldBack;
+use crate::cluster::RaftId;
+use crate::problem::Problem;
+use crate::random;
+
+/// Ticks between a leader's heartbeats.
+const HEARTBEAT_TICKS: usize = 4;
+/// Ticks without a leader before an election; the draw adds up to as many again.
+pub const ELECTION_TICKS: usize = 10;
+
+/// Entries in one message, in bytes; a longer one goes alone.
+const APPEND_BYTES_MAX: u64 = 1 << 20;
+/// Ticks after which a snapshot that was sent and not acknowledged is sent again.
+const SNAPSHOT_TICKS: u64 = 60;
+
+/// Data of entries, in bytes, that a leader has put into its log and not applied yet: it takes no more
+/// proposals meanwhile. At least one is always taken.
+const UNAPPLIED_BYTES_MAX: usize = 16 << 20;
+
+/// A node of raft-rs, and the messages that wait for its disk.
+pub struct Group {
+    raw: RawNode<MemoryLog>,
+    held: HeldBack,
+    seed: u64,
+    ticks: u64,
+    /// Since which tick each peer is waited for to install a snapshot.
+    installing: BTreeMap<RaftId, u64>,
+    /// Data of the entries that were committed since the last snapshot, in bytes.
+    bytes_since_snapshot: usize,
+    /// The voters in force, sorted: they are asked for with every input, and change rarely.
+    voters: Vec<RaftId>,
+    /// The term of the last entry that was applied, which is asked for as often; 0: none was in this life.
+    applied_term: u64,
+}
+
+impl Group {
+    /// A node as it was on disk; `seed` replaces raft-rs's own rng.
+    pub fn new(id: RaftId, log: MemoryLog, applied: u64, seed: u64) -> Group {
+        let config = Config {
+            id,
+            election_tick: ELECTION_TICKS,
+            heartbeat_tick: HEARTBEAT_TICKS,
+            applied,
+            max_size_per_msg: APPEND_BYTES_MAX,
+            max_inflight_msgs: 64,
+            max_uncommitted_size: UNAPPLIED_BYTES_MAX as u64,
+            check_quorum: true,
+            pre_vote: true,
+            read_only_option: ReadOnlyOption::Safe,
+            ..Config::default()
+        };
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let raw = RawNode::new(&config, log, &logger).expect("the configuration above is valid");
+        let mut group = Group {
+            raw,
+            held: HeldBack::default(),
+            seed,
+            ticks: 0,
+            installing: BTreeMap::new(),
+            bytes_since_snapshot: 0,
+            voters: Vec::new(),
+            applied_term: 0,
+        };
+        group.note_voters();
+        group.draw_election_timeout();
+        group
+    }
+
+    pub fn id(&self) -> RaftId {
+        self.raw.raft.id
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    /// Leader that has applied everything committed before its own term began.
+    pub fn is_settled_leader(&self) -> bool {
+        self.is_leader() && self.applied_term == self.term()
+    }
+
+    /// Everything up to this entry is applied.
+    fn applied_to(&mut self, index: u64) {
+        self.raw.advance_apply_to(index);
+        let log = &self.raw.raft.raft_log;
+        self.applied_term = log.term(log.applied).unwrap_or(0);
+    }
+
+    pub fn leader(&self) -> RaftId {
+        self.raw.raft.leader_id
+    }
+
+    pub fn term(&self) -> u64 {
+        self.raw.raft.term
+    }
+
+    pub fn role(&self) -> &'static str {
+        match self.raw.raft.state {
+            StateRole::Leader => "leader",
+            StateRole::Follower => "follower",
+            StateRole::Candidate => "candidate",
+            StateRole::PreCandidate => "pre_candidate",
+        }
+    }
+
+    pub fn commit(&self) -> u64 {
+        self.raw.raft.raft_log.committed
+    }
+
+    pub fn log(&self) -> &MemoryLog {
+        self.raw.store()
+    }
+
+    pub fn conf_state(&self) -> ConfState {
+        self.raw.raft.prs().conf().to_conf_state()
+    }
+
+    /// The voters in force, sorted.
+    pub fn voters(&self) -> &[RaftId] {
+        &self.voters
+    }
+
+    /// After each change of raft-rs's configuration: by an entry, or by a snapshot.
+    fn note_voters(&mut self) {
+        self.voters = self.conf_state().voters;
+        self.voters.sort_unstable();
+    }
+
+    pub fn learners(&self) -> Vec<RaftId> {
+        let conf = self.conf_state();
+        let mut learners = conf.learners;
+        learners.extend(conf.learners_next);
+        learners.sort_unstable();
+        learners
+    }
+
+    pub fn has_pending_conf(&self) -> bool {
+        self.raw.raft.has_pending_conf() || !self.conf_state().voters_outgoing.is_empty()
+    }
+
+    /// The last index that a peer has replicated, and whether it answered lately; leader only.
+    pub fn progress(&self, id: RaftId) -> Option<(u64, bool)> {
+        let progress = self.raw.raft.prs().get(id).filter(|_| self.is_leader())?;
+        Some((progress.matched, progress.recent_active))
+    }
+
+    pub fn is_transferring(&self) -> bool {
+        self.raw.raft.lead_transferee.is_some()
+    }
+
+    /// A majority of voters answered in the current check-quorum window; leader only.
+    pub fn hears_majority(&self) -> bool {
+        let voters = &self.voters;
+        let heard = voters
+            .iter()
+            .filter(|v| **v == self.id() || self.progress(**v).is_some_and(|(_, recent)| recent));
+        self.is_leader() && heard.count() * 2 > voters.len()
+    }
+
+    pub fn tick(&mut self, disk_is_stuck: bool) {
+        self.ticks += 1;
+        // Between a snapshot's arrival and its write there is no log to campaign with; and a voter
+        // that is alone would lead at once.
+        let installs = self.held.installs_snapshot();
+        let too_early = self.voters().len() == 1 && message_filter::is_unwritten(&self.raw.raft);
+        let may_stand = !(disk_is_stuck || installs || too_early);
+        if !self.is_leader() && may_stand && self.is_alone() {
+            self.campaign();
+        } else if self.is_leader() || may_stand {
+            self.raw.tick();
+        }
+        self.repeat_snapshots();
+        self.draw_election_timeout();
+    }
+
+    /// The only voter: there is nobody to wait for, and the lease that it holds goes on running meanwhile.
+    fn is_alone(&self) -> bool {
+        self.voters() == [self.id()] && self.conf_state().voters_outgoing.is_empty()
+    }
+
+    /// raft-rs waits for ever for the answer to a snapshot unless its loss is reported.
+    fn repeat_snapshots(&mut self) {
+        let waiting = |p: &raft::Progress| p.state == raft::ProgressState::Snapshot;
+        let now: Vec<RaftId> = match self.is_leader() {
+            true => {
+                self.raw.raft.prs().iter().filter(|(_, p)| waiting(p)).map(|(id, _)| *id).collect()
+            }
+            false => Vec::new(),
+        };
+        self.installing.retain(|id, _| now.contains(id));
+        for id in now {
+            let since = *self.installing.entry(id).or_insert(self.ticks);
+            if self.ticks >= since + SNAPSHOT_TICKS {
+                self.installing.remove(&id);
+                self.raw.report_snapshot(id, SnapshotStatus::Failure);
+            }
+        }
+    }
+
+    /// # Errors
+    /// The reason why the message was rejected; then nothing happened.
+    pub fn step(&mut self, message: Message) -> Result<(), Problem> {
+        if let Some(rejection) = message_filter::rejection(&self.raw.raft, &message) {
+            return Err(rejection.into());
+        }
+        if self.is_stale(&message) {
+            return Ok(());
+        }
+        let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
+        // Errors here are about messages that do not concern us (unknown peers, no leader).
+        let _ = self.raw.step(message);
+        if is_snapshot {
+            self.note_voters();
+        }
+        self.draw_election_timeout();
+        Ok(())
+    }
+
+    /// Proposes an entry to the arbiter of the present term, and to no later one.
+    pub fn propose(&mut self, data: Vec<u8>) -> bool {
+        let mut message = Message::default();
+        message.set_msg_type(MessageType::MsgPropose);
+        // raft-rs stops over a proposal with a term of its own, and reads this one nowhere.
+        (message.from, message.log_term) = (self.id(), self.term());
+        message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
+        self.raw.raft.step(message).is_ok()
+    }
+
+    /// A proposal to the arbiter of another term. Its sender takes it for lost once an entry of a later term is
+    /// committed, and proposes it again. One of a version before names no term.
+    fn is_stale(&self, message: &Message) -> bool {
+        let is_meant = self.is_leader() && message.log_term == self.term();
+        message.get_msg_type() == MessageType::MsgPropose && message.log_term != 0 && !is_meant
+    }
+
+    pub fn propose_membership(
+        &mut self,
+        kind: ConfChangeType,
+        id: RaftId,
+        context: Vec<u8>,
+    ) -> bool {
+        // raft-rs takes a change that it then drops for a pending one.
+        if self.raw.raft.uncommitted_size() > UNAPPLIED_BYTES_MAX / 2 {
+            return false;
+        }
+        let mut single = ConfChangeSingle::default();
+        single.set_change_type(kind);
+        single.node_id = id;
+        let mut change = ConfChangeV2::default();
+        change.set_changes(vec![single].into());
+        change.set_context(context.into());
+        self.raw.propose_conf_change(Vec::new(), change).is_ok()
+    }
+
+    /// Applies a committed membership change; its context, if it was one that changed something.
+    pub fn apply_membership(&mut self, entry: &Entry) -> Option<(ConfChangeV2, Vec<u8>)> {
+        let change = change_of(entry).ok()?;
+        let conf = self.raw.apply_conf_change(&change).ok()?;
+        self.raw.mut_store().conf_state = conf;
+        self.note_voters();
+        self.draw_election_timeout();
+        let context = change.get_context().to_vec();
+        Some((change, context))
+    }
+
+    pub fn read_index(&mut self, context: Vec<u8>) {
+        self.raw.read_index(context);
+    }
+
+    pub fn transfer_to(&mut self, id: RaftId) {
+        self.raw.transfer_leader(id);
+    }
+
+    /// Stands for election now instead of after a timeout.
+    pub fn campaign(&mut self) {
+        let _ = self.raw.campaign();
+        self.draw_election_timeout();
+    }
+
+    pub fn step_down(&mut self) {
+        let term = self.term();
+        self.raw.raft.become_follower(term, raft::INVALID_ID);
+        self.draw_election_timeout();
+    }
+
+    pub fn unreachable(&mut self, id: RaftId) {
+        self.raw.report_unreachable(id);
+        self.raw.report_snapshot(id, SnapshotStatus::Failure); // one may have been on its way
+    }
+
+    /// raft-rs draws from the thread's rng on every reset; ours replaces its draw each time.
+    fn draw_election_timeout(&mut self) {
+        let role = self.raw.raft.state as u64;
+        let ticks = election_ticks(self.seed, self.term(), role, self.ticks);
+        self.raw.raft.set_randomized_election_timeout(ticks);
+    }
+}
+
+/// Ticks without a leader before an election: a function of seed, term, role and the time spent, so
+/// that a run can be repeated and two nodes that collided do not collide for ever.
+fn election_ticks(seed: u64, term: u64, role: u64, ticks: u64) -> usize {
+    let mut rng = seed ^ (term << 20) ^ (role << 16) ^ (ticks / 32);
+    ELECTION_TICKS + (random::next(&mut rng) % ELECTION_TICKS as u64) as usize
+}
+
+#[cfg(test)]
+mod disk_tests;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+use super::*;
+use crate::cluster::state::Member;
+use crate::consensus::message::Genesis;
+
+/// The only voter, which leads, with everything written.
+fn leader() -> Group {
+    let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
+    let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
+    let mut group = Group::new(1, log, 1, 7);
+    group.campaign();
+    while let Some(write) = group.round(0).writes.last() {
+        group.persisted(write.number);
+    }
+    group
+}
+
+/// Each entry is written while the next one is proposed: something always waits for the disk.
+#[test]
+fn a_stream_of_long_entries_is_compacted_while_writes_wait() {
+    let mut group = leader();
+    let (mut waits, mut applied, mut snapshots) = (0, group.commit(), 0);
+    for _ in 0..60 {
+        assert!(group.propose(vec![b' '; 1 << 20]));
+        let round = group.round(0);
+        applied = round.committed.last().map_or(applied, |entry| entry.index);
+        let number = round.writes.last().expect("the entry").number;
+        group.persisted(std::mem::replace(&mut waits, number));
+        snapshots += usize::from(group.compact(applied, Vec::new).is_some());
+        let kept = group.log().last().0 - group.log().first();
+        assert!(group.stuck_since().is_some() && kept < 30, "{kept} MiB");
+    }
+    assert!((2..5).contains(&snapshots), "{snapshots}");
+}
+
+/// Its disk is slow, or no other voter answers.
+#[test]
+fn a_leader_takes_no_more_than_it_can_hold() {
+    let mut group = leader();
+    let offer = |group: &mut Group| {
+        (0..9).take_while(|_| group.propose(vec![b' '; UNAPPLIED_BYTES_MAX / 4])).count()
+    };
+    assert_eq!(offer(&mut group), 4);
+    assert!(!group.propose_membership(ConfChangeType::AddLearnerNode, 2, Vec::new()));
+    assert!(!group.has_pending_conf(), "it can be tried again");
+    while let Some(write) = group.round(0).writes.last() {
+        group.persisted(write.number);
+    }
+    assert_eq!(offer(&mut group), 4);
+}
+
+/// Nodes that stood for election at the same time must not do so for ever.
+#[test]
+fn each_node_term_and_role_draws_another_election_timeout() {
+    let draws = |seed, role, ticks| -> Vec<usize> {
+        (0..20).map(|term| election_ticks(seed, term, role, ticks)).collect()
+    };
+    let ours = draws(u64::MAX, 0, 0);
+    assert!(ours.iter().all(|ticks| (ELECTION_TICKS..2 * ELECTION_TICKS).contains(ticks)));
+    assert!(ours.iter().any(|ticks| *ticks != ours[0]), "terms differ");
+    assert_ne!(draws(u64::MAX >> 1, 0, 0), ours, "nodes differ");
+    assert_ne!(draws(u64::MAX, 1, 0), ours, "roles differ");
+    assert_ne!(draws(u64::MAX, 0, 32), ours, "it is drawn again later");
+    assert_eq!(draws(u64::MAX, 0, 31), ours, "a draw counts for a while");
+}

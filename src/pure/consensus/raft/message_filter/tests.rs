@@ -1,0 +1,201 @@
+use super::*;
+use crate::cluster::state::Member;
+use crate::consensus::io::Proposal;
+use crate::consensus::message::Genesis;
+use crate::consensus::raft::encoding::tests::commands;
+use crate::consensus::raft::group::Group;
+use raft::Storage;
+
+/// One of three, with the first snapshot and nothing else.
+fn group() -> Group {
+    let voters = (1..4).map(|id| (id, Member::default())).collect();
+    let genesis = Genesis { cluster_id: "c".into(), voters };
+    let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
+    Group::new(1, log, 1, 7)
+}
+
+fn message(kind: MessageType) -> Message {
+    let mut message = Message::default();
+    message.set_msg_type(kind);
+    (message.from, message.to, message.term) = (2, 1, 2);
+    message
+}
+
+fn said(message: Message) -> String {
+    group().step(message).expect_err("it must not be stepped").to_string()
+}
+
+#[test]
+fn what_would_end_the_process_is_not_believed() {
+    use MessageType::{MsgPropose, MsgReadIndex, MsgReadIndexResp};
+    let mut heartbeat = message(MessageType::MsgHeartbeat);
+    heartbeat.commit = 9;
+    let wanted = "a Raft message from 0000000000000002 was not believed: it counts on entry 9, \
+                      and the log here ends at 1";
+    assert_eq!(said(heartbeat.clone()), wanted);
+    heartbeat.commit = 1;
+    assert_eq!(group().step(heartbeat), Ok(()));
+    let mut append = message(MessageType::MsgAppend);
+    append.mut_entries().push(Entry { index: 1, term: 2, ..Entry::default() });
+    assert!(said(append).contains("has another entry 1"));
+    let mut append = message(MessageType::MsgAppend);
+    append.mut_entries().push(Entry { index: 1, term: 1, ..Entry::default() });
+    assert_eq!(group().step(append), Ok(()), "the one that is there");
+    let mut append = message(MessageType::MsgAppend);
+    (append.index, append.commit) = (4, 4);
+    assert!(said(append).contains("goes on after entry 4, of no term"));
+    for kind in [MsgPropose, MsgReadIndex, MsgReadIndexResp] {
+        assert!(said(message(kind)).ends_with("it has nothing in it"), "{kind:?}");
+    }
+    let mut proposal = message(MessageType::MsgPropose);
+    proposal.mut_entries().push(Entry::default());
+    assert!(said(proposal).contains("is of term 2, and what is passed on has none"));
+    assert!(said(message(MessageType::MsgTransferLeader)).contains("asks for a transfer"));
+    let mut old = message(MessageType::MsgRequestVote);
+    old.term = u64::MAX;
+    assert!(said(old).contains("index or term 18446744073709551615, which is implausible"));
+    let mut unwritten = group();
+    let mut append = message(MessageType::MsgAppend);
+    (append.index, append.log_term) =
+        (1, Storage::term(unwritten.log(), 1).expect("the first snapshot"));
+    append.mut_entries().push(Entry { index: 2, term: 2, ..Entry::default() });
+    assert_eq!(unwritten.step(append), Ok(()));
+    let order = unwritten.step(message(MessageType::MsgTimeoutNow)).expect_err("too early");
+    assert!(
+        order.to_string().ends_with("it would make a leader of what is not written yet"),
+        "{order}"
+    );
+}
+
+/// Nothing in another's name, about the membership, or that the arbiter decides.
+/// Spec: SEC-9.
+#[test]
+fn a_member_proposes_only_what_is_its_own() {
+    let with = |origin, command| {
+        let mut message = message(MessageType::MsgPropose);
+        message.term = 0;
+        let proposal = Proposal { origin, ticket: 1, command };
+        let data = serde_json::to_vec(&proposal).expect("plain data").into();
+        message.mut_entries().push(Entry { data, ..Entry::default() });
+        message
+    };
+    let asks = || Command::PatchConfig { patch: serde_json::Value::Null };
+    let own = group().step(with(2, asks()));
+    assert!(!own.is_err_and(|why| why.says("not its own")));
+    assert!(said(with(3, asks())).contains("not its own"));
+    let over = Command::LeaseOver { epoch: 1, reason: String::new(), last: None, judged_at: None };
+    assert!(said(with(2, over)).contains("not its own"));
+    let stays = Command::KeepMember { id: 2, reason: String::new() };
+    assert!(said(with(2, stays)).contains("not its own"), "whether it is removed");
+    let mut change = with(2, asks());
+    change.mut_entries()[0].set_entry_type(EntryType::EntryConfChange);
+    assert!(said(change).contains("not its own"));
+    let mut odd = with(2, asks());
+    odd.mut_entries()[0].data = vec![1].into();
+    assert!(said(odd).contains("not its own"));
+}
+
+/// One message with a stolen key would be enough, and removing the member would not undo it.
+/// Spec: SEC-9.
+#[test]
+fn no_member_uses_up_the_terms() {
+    let of = |term| {
+        let mut answer = message(MessageType::MsgAppendResponse);
+        answer.term = term;
+        answer
+    };
+    let known = group().term();
+    assert_eq!(group().step(of(known + TERMS_MISSED_MAX)), Ok(()));
+    assert!(said(of(known + TERMS_MISSED_MAX + 1)).contains("the last one that is known here"));
+    let mut newcomer = Group::new(1, MemoryLog::default(), 0, 7);
+    assert_eq!(newcomer.step(of(PLACE_MAX - 1)), Ok(()), "it knows none");
+}
+
+/// It would be in the arbiter's log, and no entry behind it would reach a member.
+/// Spec: SEC-9.
+#[test]
+fn no_member_proposes_what_fits_into_no_message() {
+    let mut proposal = message(MessageType::MsgPropose);
+    proposal.term = 0;
+    let data = vec![b' '; ENTRY_BYTES_MAX + 1].into();
+    proposal.mut_entries().push(Entry { data, ..Entry::default() });
+    assert!(said(proposal.clone()).ends_with("it proposes an entry of 4194305 bytes"));
+    proposal.mut_entries()[0].data = vec![b' '; ENTRY_BYTES_MAX].into();
+    assert!(said(proposal).contains("not its own"), "it fits");
+}
+
+#[test]
+fn forwarded_proposal_beyond_nesting_limit_is_dropped() {
+    for command in commands(100) {
+        let mut forwarded = message(MessageType::MsgPropose);
+        forwarded.term = 0;
+        let data = serde_json::to_vec(&Proposal { origin: 2, ticket: 1, command });
+        let data = data.expect("plain data").into();
+        forwarded.mut_entries().push(Entry { data, ..Entry::default() });
+        assert!(said(forwarded).contains("nested deeper than 64 levels"));
+    }
+}
+
+/// Only a leader takes answers, of its own term, and hands its place over.
+#[test]
+fn what_is_meant_for_a_leader_is_looked_at_by_one() {
+    let leader = || {
+        let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
+        let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
+        let mut group = Group::new(1, log, 1, 7);
+        group.campaign();
+        assert_eq!((group.role(), group.term()), ("leader", 2));
+        group
+    };
+    let of = |kind, term, index| {
+        let mut message = message(kind);
+        (message.term, message.index) = (term, index);
+        message
+    };
+    let answer = |term| of(MessageType::MsgAppendResponse, term, 9);
+    let told = leader().step(answer(2)).expect_err("its log is not that long").to_string();
+    assert!(told.ends_with("it counts on entry 9, and the log here ends at 2"), "{told}");
+    assert_eq!((leader().step(answer(1)), group().step(answer(1))), (Ok(()), Ok(())));
+    let order = |term| of(MessageType::MsgTransferLeader, term, 0);
+    assert_eq!(leader().step(order(2)), Ok(()));
+    assert!(leader().step(order(3)).is_err(), "then it leads no more");
+    assert!(group().step(order(1)).is_err());
+    assert_eq!(group().step(message(MessageType::MsgTimeoutNow)), Ok(()));
+}
+
+#[test]
+fn a_snapshot_is_a_state_and_a_membership() {
+    let with = |voters: &[u64], data: &[u8]| {
+        let mut message = message(MessageType::MsgSnapshot);
+        let mut snapshot = Genesis::default().snapshot();
+        snapshot.data = data.to_vec().into();
+        snapshot.mut_metadata().index = 5;
+        snapshot.mut_metadata().mut_conf_state().set_voters(voters.to_vec());
+        message.set_snapshot(snapshot);
+        message
+    };
+    let state = serde_json::to_vec(&ClusterState::default()).expect("plain data");
+    assert!(said(with(&[1, 2], b"{}")).contains("no cluster's state"));
+    for odd in [&[][..], &[0, 1], &[1, 1]] {
+        assert!(said(with(odd, &state)).contains("a snapshot for voters"), "{odd:?}");
+    }
+    let mut follower = group();
+    assert_eq!(follower.step(with(&[1, 2], &state)), Ok(()));
+    assert_eq!(follower.voters(), [1, 2], "as the snapshot says");
+    let changes: [fn(&mut ConfState); 3] = [
+        |conf| conf.auto_leave = true,
+        |conf| conf.set_voters_outgoing(vec![3]),
+        |conf| conf.set_learners_next(vec![3]),
+    ];
+    for is_half_done in changes {
+        let mut odd = with(&[1, 2], &state);
+        is_half_done(odd.mut_snapshot().mut_metadata().mut_conf_state());
+        assert!(said(odd).contains("a snapshot for voters"));
+    }
+    for (index, term) in [(0, 1), (5, 0)] {
+        let mut odd = with(&[1, 2], &state);
+        let meta = odd.mut_snapshot().mut_metadata();
+        (meta.index, meta.term) = (index, term);
+        assert!(said(odd).contains("a snapshot for voters"), "{index} {term}");
+    }
+}

@@ -1,0 +1,344 @@
+//! Recovery after a majority is lost for ever: the log with which the survivor goes on alone.
+//!
+//! Everything in the survivor's log counts, also entries that no other node confirmed: the nodes
+//! that could object are gone. The result is a snapshot whose only voter is the survivor, of a
+//! cluster whose epoch is one higher and whose id names the survivor: nodes that were left behind,
+//! and another survivor that was recovered too, are refused by the handshake.
+use std::collections::BTreeSet;
+
+use raft::eraftpb::{
+    ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, HardState, Snapshot,
+};
+use raft::{GetEntriesContext, Storage};
+use serde_json::Value;
+
+use crate::cluster::RaftId;
+use crate::cluster::state::legacy::Applier;
+use crate::cluster::state::{ClusterState, Decision, Member};
+use crate::consensus::membership::founding::FoundingRecord;
+use crate::consensus::raft::encoding::{Decoded, decode};
+use crate::consensus::raft::entry::{Admission, change_of, payload};
+use crate::consensus::raft::log::MemoryLog;
+use crate::problem::{Problem, ResultExt};
+
+/// Stands between a cluster's first id and what recoveries added to it.
+const RECOVERED_MARK: char = '+';
+
+/// The findings of a recovery, and the log that it puts in their place.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Recovery {
+    /// The newest term that the log knows; the new one is one higher.
+    pub term: u64,
+    /// Of the last entry; the snapshot stands there.
+    pub last_index: u64,
+    /// Of the last entry, too: of two logs the one with the higher knows more, whatever their length.
+    pub last_term: u64,
+    /// Ids and names of the voters before; the name is empty where the log no longer has it.
+    pub voters_before: Vec<(RaftId, String)>,
+    /// Ids and names of the learners before.
+    pub learners_before: Vec<(RaftId, String)>,
+    /// Names of the synchronous set, if the survivor was not in it: data may be missing.
+    pub not_synchronous: Option<Vec<String>>,
+    /// The state that the survivor goes on with, its only voter.
+    pub snapshot: Snapshot,
+    /// Of the new term.
+    pub hard_state: HardState,
+    /// Of the cluster's new generation.
+    pub founding_record: FoundingRecord,
+}
+
+/// The cluster's id without what recoveries added.
+pub fn first_id(cluster_id: &str) -> &str {
+    cluster_id.split(RECOVERED_MARK).next().unwrap_or(cluster_id)
+}
+
+/// The id of a cluster that the node `id` goes on with alone, after so many recoveries.
+pub(crate) fn later_id(cluster_id: &str, epoch: u64, id: RaftId) -> String {
+    format!("{}{RECOVERED_MARK}{epoch}.{id:x}", first_id(cluster_id))
+}
+
+/// The number of recoveries that an id tells; 0: none.
+pub(crate) fn epoch_of(cluster_id: &str) -> u64 {
+    let added = cluster_id.split_once(RECOVERED_MARK).and_then(|(_, added)| added.split_once('.'));
+    added.and_then(|(epoch, _)| epoch.parse().ok()).unwrap_or(0)
+}
+
+/// Makes the node `id` the only voter of the cluster in `log`.
+///
+/// # Errors
+/// One sentence: this node was never in a cluster, or is no member of it any more.
+pub fn recover(
+    id: RaftId,
+    log: &MemoryLog,
+    founding_record: &FoundingRecord,
+    wall: &str,
+) -> Result<Recovery, Problem> {
+    let cluster_id = founding_record.cluster_id.as_deref().ok_or(
+        "this node never belonged to a cluster: there is nothing to recover; start it as it is",
+    )?;
+    let mut told = Told::of(log)?;
+    let own = told.cluster.members.get(&id).cloned().ok_or(
+        "this node is no member of the cluster any more (it was removed); recover on another, or \
+         move its raft.data_dir aside and let it join as a new member",
+    )?;
+    let voters_before = told.named(&told.voters);
+    let learners_before = told.named(&told.learners);
+    let not_synchronous = not_synchronous(&told.cluster, &own);
+    let (last_index, last_term) = log.last();
+    let term = log.hard_state.term.max(last_term);
+    let reason = format!("`surus recover`: {} goes on alone, without the majority", own.name);
+    alone(&mut told.cluster, (id, own), reason, wall);
+    let epoch = founding_record.cluster_epoch + 1;
+    Ok(Recovery {
+        term,
+        last_index,
+        last_term,
+        voters_before,
+        learners_before,
+        not_synchronous,
+        snapshot: snapshot(id, last_index, last_term, &told.cluster),
+        hard_state: HardState { term: term + 1, commit: last_index, ..HardState::default() },
+        founding_record: FoundingRecord {
+            cluster_id: Some(later_id(cluster_id, epoch, id)),
+            cluster_epoch: epoch,
+            voted_for: None,
+            genesis: None,
+            heard_of: None,
+            relinquished_epoch: founding_record.relinquished_epoch,
+            promise: founding_record.promise,
+        },
+    })
+}
+
+fn not_synchronous(cluster: &ClusterState, own: &Member) -> Option<Vec<String>> {
+    let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty())?;
+    // With a quorum no standby alone is known to hold everything.
+    let listed = sync.quorum == 0 && sync.sync_standby.contains(&own.name);
+    let named = sync.leader == own.name || listed;
+    (!named).then(|| [std::slice::from_ref(&sync.leader), &sync.sync_standby].concat())
+}
+
+/// The lease stays: the new arbiter waits until it is over, and so until its guard has acted.
+pub(crate) fn alone(
+    cluster: &mut ClusterState,
+    (id, own): (RaftId, Member),
+    reason: String,
+    wall: &str,
+) {
+    cluster.members = [(id, Member { left: false, ..own })].into();
+    cluster.sync = None;
+    cluster.failover = None;
+    cluster.failsafe = None;
+    end_pause(cluster);
+    cluster.remember(Decision {
+        epoch: cluster.epoch,
+        winner: None,
+        reason,
+        verdicts: Vec::new(),
+        at: wall.to_string(),
+    });
+}
+
+/// In a pause no member would be chosen to lead. And it keeps the lease of a leader that is no member any more, so that
+/// the operator could not even say that it is down.
+fn end_pause(cluster: &mut ClusterState) {
+    cluster.pause = None;
+    if let Some(Value::Object(config)) = &mut cluster.config {
+        config.shift_remove("pause");
+    }
+}
+
+/// The state at this place of the log, with the node `id` as the only voter.
+pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState) -> Snapshot {
+    let mut conf = ConfState::default();
+    conf.set_voters(vec![id]);
+    let mut snapshot = Snapshot::default();
+    let meta = snapshot.mut_metadata();
+    (meta.index, meta.term) = (index, term);
+    meta.set_conf_state(conf);
+    snapshot.data = serde_json::to_vec(cluster).expect("a state is plain data").into();
+    snapshot
+}
+
+/// The state after every entry of the log. That the last of them were agreed on is not always on
+/// this disk: the commit index goes along with the next write.
+///
+/// # Errors
+/// One sentence: the snapshot or the log cannot be read.
+pub fn last_state(log: &MemoryLog) -> Result<ClusterState, Problem> {
+    Told::of(log).map(|told| told.cluster)
+}
+
+/// The state and the membership after the entries of the log.
+#[derive(Default)]
+struct Told {
+    cluster: ClusterState,
+    applier: Applier,
+    voters: BTreeSet<RaftId>,
+    learners: BTreeSet<RaftId>,
+}
+
+impl Told {
+    fn of(log: &MemoryLog) -> Result<Told, Problem> {
+        let cluster: ClusterState = serde_json::from_slice(&log.snapshot.data)
+            .or_else(|error| match log.snapshot.data.is_empty() {
+                true => Ok(ClusterState::default()),
+                false => Err(error),
+            })
+            .context("the snapshot of the Raft log cannot be read")?;
+        let conf = &log.conf_state;
+        let mut told = Told {
+            cluster,
+            applier: Applier::default(),
+            voters: conf.voters.iter().copied().collect(),
+            learners: conf.learners.iter().chain(&conf.learners_next).copied().collect(),
+        };
+        let context = GetEntriesContext::empty(false);
+        let entries = log
+            .entries(log.first(), log.last().0 + 1, None, context)
+            .context("the Raft log cannot be read")?;
+        entries.iter().try_for_each(|entry| told.hear(entry))?;
+        Ok(told)
+    }
+
+    fn hear(&mut self, entry: &Entry) -> Result<(), Problem> {
+        let unknown = |error: &dyn std::fmt::Display| {
+            format!(
+                "entry {} of the Raft log was written by another version and is not known to this \
+                 one: {error}; use the version that wrote it",
+                entry.index
+            )
+        };
+        if entry.get_entry_type() != EntryType::EntryNormal {
+            self.change_membership(&change_of(entry).map_err(|error| unknown(&error))?);
+        } else if let Some(bytes) = payload(entry)
+            && let Decoded::Whole(proposal) = decode(bytes).map_err(|e| unknown(&e))?
+        {
+            let source = (proposal.origin, entry.index);
+            self.applier.command(&mut self.cluster, source, proposal.command, bytes);
+        }
+        self.cluster.applied = entry.index;
+        Ok(())
+    }
+
+    fn change_membership(&mut self, change: &ConfChangeV2) {
+        for single in change.get_changes() {
+            let id = single.node_id;
+            self.voters.remove(&id);
+            self.learners.remove(&id);
+            match single.get_change_type() {
+                ConfChangeType::RemoveNode => {
+                    self.applier.forget(&mut self.cluster, id);
+                }
+                ConfChangeType::AddNode => {
+                    self.voters.insert(id);
+                }
+                ConfChangeType::AddLearnerNode => {
+                    self.learners.insert(id);
+                    if let Ok(Admission { member, token }) = Admission::read(change.get_context()) {
+                        self.applier.admit(&mut self.cluster, id, member, token);
+                    }
+                }
+            }
+        }
+    }
+
+    fn named(&self, ids: &BTreeSet<RaftId>) -> Vec<(RaftId, String)> {
+        let name = |id: &RaftId| self.cluster.name_of(*id).unwrap_or_default().to_string();
+        ids.iter().map(|id| (*id, name(id))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::eraftpb::ConfChangeSingle;
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::membership::node_key::NodeKey;
+    use crate::cluster::state::{Lease, Pause, Purpose, Sync};
+    use crate::consensus::io::Proposal;
+    use crate::consensus::lease::Promise;
+    use crate::consensus::message::Genesis;
+    use crate::consensus::raft::encoding::tests::commands;
+
+    #[test]
+    fn an_id_tells_how_often_its_cluster_was_recovered() {
+        assert_eq!((first_id("cafe+2.1"), first_id("cafe")), ("cafe", "cafe"));
+        assert_eq!((epoch_of("cafe+2.1"), epoch_of("cafe")), (2, 0));
+        assert_eq!(later_id("cafe+2.1", 3, 0xab), "cafe+3.ab");
+    }
+
+    #[test]
+    fn a_node_that_may_lack_commits_is_told_which_may_have_them() {
+        let lacks = |name: &str, quorum, standbys: &[&str]| {
+            let sync_standby = standbys.iter().map(|name| name.to_string()).collect();
+            let sync = Sync { leader: "a".into(), sync_standby, quorum, ..Sync::default() };
+            let cluster = ClusterState { sync: Some(sync), ..ClusterState::default() };
+            let own = Member { name: name.into(), ..Member::default() };
+            not_synchronous(&cluster, &own).unwrap_or_default().join(" ")
+        };
+        assert_eq!([lacks("a", 0, &["b"]), lacks("b", 0, &["b"]), lacks("c", 0, &[])], [""; 3]);
+        assert_eq!(lacks("c", 0, &["b"]), "a b");
+        assert_eq!(lacks("b", 1, &["b", "c"]), "a b c", "another may hold more");
+    }
+
+    /// Its own log said that it was no member, and it could not go on alone.
+    #[test]
+    fn a_node_that_joined_by_a_token_is_a_member_like_others() {
+        for token in [None, Some(NodeKey([7; 32]))] {
+            let member = Member { name: "b".into(), ..Member::default() };
+            let mut single = ConfChangeSingle::default();
+            single.set_change_type(ConfChangeType::AddLearnerNode);
+            single.node_id = 2;
+            let mut change = ConfChangeV2::default();
+            change.set_changes(vec![single].into());
+            change.set_context(Admission { member, token }.bytes().into());
+            let (voters, learners) = (BTreeSet::new(), BTreeSet::new());
+            let mut told = Told { voters, learners, ..Told::default() };
+            told.change_membership(&change);
+            assert_eq!(told.named(&told.learners), [(2, String::from("b"))], "{token:?}");
+        }
+    }
+
+    #[test]
+    fn recovery_refuses_entry_too_deep_to_decode() {
+        let cluster = ClusterState { config: Some(json!({})), ..ClusterState::default() };
+        let mut told = Told { cluster, ..Told::default() };
+        let [command, ..] = commands(126);
+        let data = serde_json::to_vec(&Proposal { origin: 1, ticket: 1, command });
+        let entry = Entry { index: 5, data: data.expect("plain data").into(), ..Entry::default() };
+        assert_eq!(told.hear(&entry), Ok(()));
+        assert_eq!((told.cluster.applied, told.cluster.config), (5, Some(json!({}))));
+    }
+
+    /// Its lease may be another's by now, or another leader go on by its promise. Promise P1.
+    #[test]
+    fn a_node_that_goes_on_alone_keeps_to_what_it_gave_away() {
+        let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
+        let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
+        let (relinquished_epoch, promise) = (Some(4), Some(Promise { epoch: 5, ttl_ms: 2_000 }));
+        let cluster_id = Some(genesis.cluster_id);
+        let before =
+            FoundingRecord { cluster_id, relinquished_epoch, promise, ..Default::default() };
+        let after = recover(1, &log, &before, "").expect("it is a member").founding_record;
+        assert_eq!((after.relinquished_epoch, after.promise), (relinquished_epoch, promise));
+    }
+
+    /// The leader was lost with the majority, in a pause: no member could ever lead again. Promise P7.
+    #[test]
+    fn a_pause_ends_where_a_node_goes_on_alone() {
+        let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
+        let mut cluster = ClusterState {
+            members: [1, 2].map(|id| (id, Member::default())).into(),
+            lease: lease.clone(),
+            config: Some(json!({"ttl": 2, "pause": true})),
+            pause: Some(Pause::default()),
+            ..ClusterState::default()
+        };
+        assert!(cluster.keeps_lease(4));
+        alone(&mut cluster, (1, Member::default()), String::new(), "");
+        assert!(!cluster.keeps_lease(4) && cluster.may_grant());
+        assert_eq!((cluster.lease, cluster.config), (lease, Some(json!({"ttl": 2}))));
+    }
+}

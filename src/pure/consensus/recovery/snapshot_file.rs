@@ -1,0 +1,281 @@
+//! The state of a cluster as a file, for `surus snapshot` (CON-14), and the log with which one node begins a new
+//! cluster out of it.
+//!
+//! The new cluster is a later generation of the old one, as after `surus recover`: members of the old one that come
+//! back are refused by the handshake, and told what to do. They believe it by a key that is in the file, and that one
+//! of them has signed.
+use raft::eraftpb::{HardState, Snapshot};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::quorum_loss::{alone, epoch_of, later_id, snapshot};
+use crate::cluster::RaftId;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::{ClusterState, Initialize, Member};
+use crate::consensus::membership::founding::FoundingRecord;
+use crate::problem::{Problem, problem};
+
+/// Version of this file's form.
+const FORMAT: u64 = 1;
+/// The key of the checksum over everything else.
+const SUM: &str = "sha256";
+/// Added to the numbers of the last grant and the last recovery: the old cluster may have gone on after it was saved,
+/// and a guard of this host may still be armed for one of its leases.
+const EPOCHS_AHEAD: u64 = 1000;
+/// Timelines that the old cluster may have begun after it was saved. Few: PostgreSQL looks for a history file of each.
+const TIMELINES_AHEAD: u32 = 10;
+
+/// The content of the file.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Saved {
+    format: u64,
+    /// Version of Surus that wrote it.
+    pub surus: String,
+    /// Namespace and scope.
+    pub scope: String,
+    /// Identity of Raft's group.
+    cluster_id: String,
+    /// Wall clock, ISO 8601.
+    pub at: String,
+    /// The replicated state, its members without their keys.
+    pub state: ClusterState,
+    /// The file's own key; `None`: the member that saved it had none, or did not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<SnapshotKey>,
+}
+
+/// A key that was drawn for one file. A cluster that begins with that file proves by it that it goes on in place of
+/// the old one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SnapshotKey {
+    /// The private half, which is enough to end the old cluster.
+    pub secret: [u8; 32],
+    /// The signature of the member that saved the file.
+    pub voucher: Voucher,
+}
+
+/// The signature of a member under the key of a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Voucher {
+    /// The public half of the file's key.
+    pub key: NodeKey,
+    /// By the member's key, in base64.
+    pub signature: String,
+}
+
+/// What a node that begins with a saved state has on its disk.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Restoration {
+    /// The state, with this node as the only voter.
+    pub snapshot: Snapshot,
+    /// Of the first term.
+    pub hard_state: HardState,
+    /// Of the new cluster.
+    pub founding_record: FoundingRecord,
+    /// The key of the file.
+    pub key: Option<SnapshotKey>,
+}
+
+impl Saved {
+    /// The state as it is to be saved now.
+    ///
+    /// # Errors
+    /// There is no cluster yet.
+    pub fn new(
+        cluster: &ClusterState,
+        (scope, cluster_id): (String, String),
+        wall: String,
+    ) -> Result<Saved, Problem> {
+        if cluster.initialize == Initialize::Absent {
+            return Err("the cluster is not initialised yet: there is nothing to save".into());
+        }
+        let mut state = cluster.clone();
+        state.members.values_mut().for_each(|member| member.key = None);
+        state.revoked.clear();
+        state.tokens.clear();
+        let surus = env!("CARGO_PKG_VERSION").to_owned();
+        let key = None;
+        Ok(Saved { format: FORMAT, surus, scope, cluster_id, at: wall, state, key })
+    }
+
+    /// The same with a key of its own.
+    pub fn with_key(self, key: Option<SnapshotKey>) -> Saved {
+        Saved { key, ..self }
+    }
+
+    /// True where a cluster that begins with it can prove that it goes on in place of the old one.
+    pub fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// As JSON with its checksum.
+    pub fn sealed(&self) -> Value {
+        let mut value = serde_json::to_value(self).expect("a state is plain data");
+        value[SUM] = sum(&value).into();
+        value
+    }
+
+    /// Reads what [`sealed`](Saved::sealed) made.
+    ///
+    /// # Errors
+    /// One sentence: it is cut off, damaged, of a later version, or something else.
+    pub fn read(text: &str) -> Result<Saved, Problem> {
+        let mut value: Value =
+            serde_json::from_str(text).map_err(|error| match error.is_eof() {
+                true => problem!("it is cut off: copy or save it again"),
+                false => problem!("it is no snapshot of a cluster: {error}"),
+            })?;
+        let Some(format) = value["format"].as_u64().filter(|_| value["state"].is_object()) else {
+            return Err("it is no snapshot of a cluster".into());
+        };
+        let own = env!("CARGO_PKG_VERSION");
+        let by = value["surus"].as_str().unwrap_or("a later version").to_owned();
+        let later =
+            || problem!("surus {by} wrote it, and this is {own}: use that version or a later one");
+        if format > FORMAT {
+            return Err(later());
+        }
+        let told = value.as_object_mut().and_then(|object| object.shift_remove(SUM));
+        if told != Some(sum(&value).into()) {
+            return Err(
+                "its checksum is wrong, it was changed or damaged: take another copy".into()
+            );
+        }
+        serde_json::from_value(value).map_err(|_| later())
+    }
+
+    /// Makes the node `id` the only voter of a new cluster with this state.
+    pub fn restore(&self, id: RaftId, own: Member, wall: &str) -> Restoration {
+        let mut cluster = self.state.clone();
+        let reason = format!(
+            "`surus snapshot restore`: {} begins anew with the state of {}",
+            own.name, self.at
+        );
+        alone(&mut cluster, (id, own), reason, wall);
+        cluster.epoch += EPOCHS_AHEAD;
+        cluster.timeline += TIMELINES_AHEAD;
+        // All this was about the old members, and about how far their leader was.
+        cluster.lease = None;
+        cluster.status = Default::default();
+        cluster.removing.clear();
+        cluster.removing_alive.clear();
+        cluster.removed.clear();
+        cluster.member_since.clear();
+        cluster.kept = None;
+        let index = cluster.applied.max(1);
+        cluster.applied = index;
+        let cluster_epoch = epoch_of(&self.cluster_id) + EPOCHS_AHEAD;
+        Restoration {
+            snapshot: snapshot(id, index, 1, &cluster),
+            hard_state: HardState { term: 1, commit: index, ..HardState::default() },
+            founding_record: FoundingRecord {
+                cluster_id: Some(later_id(&self.cluster_id, cluster_epoch, id)),
+                cluster_epoch,
+                ..FoundingRecord::default()
+            },
+            key: self.key.clone(),
+        }
+    }
+}
+
+/// Over the JSON without white space: a file may be formatted anew.
+fn sum(value: &Value) -> String {
+    let digest = Sha256::digest(value.to_string());
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::membership::tokens::{IssuedToken, TokenRole};
+    use crate::cluster::state::{FailoverRequest, Failsafe, Lease, Pause, Purpose, Status, Sync};
+    use crate::postgres::wal::lsn::Lsn;
+
+    fn member(name: &str) -> Member {
+        Member { name: name.into(), key: Some(NodeKey([7; 32])), ..Member::default() }
+    }
+
+    fn saved() -> Saved {
+        let (key, role) = (NodeKey([7; 32]), TokenRole::Any);
+        let cluster = ClusterState {
+            applied: 812,
+            members: [(1, member("a")), (2, member("b"))].into(),
+            initialize: Initialize::Done { system_identifier: "77".into() },
+            epoch: 5,
+            lease: Some(Lease::new(1, 5, 2000, Purpose::Lead)),
+            config: Some(json!({"ttl": 7, "pause": true, "x": 1.5e300})),
+            pause: Some(Pause::default()),
+            sync: Some(Sync { leader: "a".into(), ..Sync::default() }),
+            failsafe: Some(Failsafe { members: [1, 2].into(), ..Failsafe::default() }),
+            failover: Some(FailoverRequest::default()),
+            timeline: 4,
+            removed: vec![9],
+            tokens: vec![IssuedToken { key, role, until_s: 9, uses: 1, revoked: false }],
+            revoked: vec![key],
+            ..ClusterState::default()
+        };
+        let names = ("/service/batman".into(), "cafe+2.1".into());
+        Saved::new(&cluster, names, "then".into()).expect("it exists")
+    }
+
+    /// Nor tokens: one that was spent or taken back since would let a node into the new cluster.
+    /// Spec: CON-14.
+    #[test]
+    fn a_snapshot_is_read_as_it_was_saved_and_holds_no_keys() {
+        let text = serde_json::to_string_pretty(&saved().sealed()).expect("plain data");
+        assert!(!text.contains("0707"), "{text}");
+        assert_eq!(Saved::read(&text), Ok(saved()));
+        let voucher = Voucher { key: NodeKey([5; 32]), signature: "c2lnbmVk".into() };
+        let with_key = saved().with_key(Some(SnapshotKey { secret: [6; 32], voucher }));
+        assert_eq!(Saved::read(&with_key.sealed().to_string()), Ok(with_key));
+        assert!(Saved::new(&ClusterState::default(), Default::default(), String::new()).is_err());
+    }
+
+    /// Spec: CON-14.
+    #[test]
+    fn each_fault_of_a_snapshot_has_its_sentence() {
+        let text = saved().sealed().to_string();
+        let told = |text: &str| Saved::read(text).expect_err("refused").to_string();
+        assert!(told(&text[..text.len() / 2]).starts_with("it is cut off"));
+        assert!(told("scope: batman").starts_with("it is no snapshot"));
+        assert!(told("{\"format\": 1}").starts_with("it is no snapshot"));
+        assert!(told(&text.replace("\"ttl\":7", "\"ttl\":8")).starts_with("its checksum is wrong"));
+        let mut newer = saved().sealed();
+        newer["format"] = json!(2);
+        newer["surus"] = json!("0.9.0");
+        assert!(told(&newer.to_string()).starts_with("surus 0.9.0 wrote it, and this is"));
+        let mut newer = serde_json::to_value(saved()).expect("plain data");
+        newer["state"]["unheard_of"] = json!(1);
+        newer[SUM] = sum(&newer).into();
+        assert!(told(&newer.to_string()).contains("wrote it, and this is"));
+    }
+
+    /// Spec: CON-14.
+    #[test]
+    fn the_new_cluster_is_a_later_one_and_has_a_leader_of_its_own() {
+        let made = saved().restore(0xa, member("c"), "now");
+        let meta = made.snapshot.get_metadata();
+        assert_eq!((meta.index, meta.get_conf_state().voters.to_vec()), (812, vec![0xa]));
+        let FoundingRecord { cluster_id, cluster_epoch, .. } = made.founding_record;
+        assert_eq!((cluster_id.as_deref(), cluster_epoch), (Some("cafe+1002.a"), 1002));
+        let state: ClusterState = serde_json::from_slice(&made.snapshot.data).expect("a state");
+        assert_eq!(state.members.values().map(|m| m.name.as_str()).collect::<Vec<_>>(), ["c"]);
+        assert_eq!((state.epoch, &state.lease, &state.sync), (5 + EPOCHS_AHEAD, &None, &None));
+        assert_eq!((&state.failsafe, &state.failover), (&None, &None), "they name old members");
+        assert_eq!((&state.config, state.timeline), (&Some(json!({"ttl": 7, "x": 1.5e300})), 14));
+        assert!(state.may_grant() && state.decisions[0].reason.contains("restore"));
+    }
+
+    /// The data that are left are older, as a rule: no member would lead. Promise P7.
+    #[test]
+    fn the_new_cluster_is_not_measured_by_the_old_leader() {
+        let mut saved = saved();
+        saved.state.status = Status { optime: Lsn(900), timeline: 4 };
+        let made = saved.restore(0xa, member("c"), "now");
+        let state: ClusterState = serde_json::from_slice(&made.snapshot.data).expect("a state");
+        assert_eq!(state.status, Status::default());
+    }
+}

@@ -1,0 +1,91 @@
+//! Findings that only the node itself can have: its guard, its disk, its file.
+use super::{Finding, Severity, critical, warning};
+use crate::config::hba_check::ShutOut;
+use crate::config::{Config, is_loopback};
+use crate::patroni::admin::hba_check;
+use crate::patroni::snapshot::Snapshot;
+
+/// Fewer characters than this can be guessed by who has recorded a handshake.
+const PASSWORD_LENGTH: usize = 16;
+
+pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
+    let found = [guard(snapshot), fenced(snapshot), watchdog(snapshot), slow_log(snapshot)];
+    let found = found.into_iter().flatten().chain(shut_out(snapshot));
+    found.map(|finding| finding.of(&snapshot.config.name)).collect()
+}
+
+/// Rules by which Surus cannot log in here, or other members cannot follow.
+fn shut_out(snapshot: &Snapshot) -> Vec<Finding> {
+    let found = hba_check::shut_out(snapshot, snapshot.dynamic);
+    let told = found.into_iter().map(|ShutOut { key, what, rule }| {
+        let remedy = format!("put `{rule}` at its top");
+        warning("shut_out", format!("its postgresql.{key} {what}"), remedy)
+    });
+    told.collect()
+}
+
+fn guard(snapshot: &Snapshot) -> Option<Finding> {
+    let alone = snapshot.is_writable() && snapshot.local.guard.pid.is_none();
+    let text = "it leads, and no guard would stop its PostgreSQL when the lease ends";
+    alone.then(|| {
+        critical("no_guard", text, "the daemon starts one by itself; its log says why it cannot")
+    })
+}
+
+fn fenced(snapshot: &Snapshot) -> Option<Finding> {
+    let times = snapshot.local.guard.fenced_count;
+    let often = if times == 1 { "once".to_owned() } else { format!("{times} times") };
+    let text = format!("its guard had to stop PostgreSQL {often} since the daemon started");
+    let remedy =
+        "the log says why the lease was not renewed in time: network, disk, or a machine that hung";
+    (times > 0).then(|| warning("fenced", text, remedy))
+}
+
+fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
+    let watchdog = &snapshot.local.watchdog;
+    let problem = watchdog.problem.as_ref().filter(|_| watchdog.mode == "automatic")?;
+    let text = format!("its watchdog cannot be used: {problem}");
+    Some(Finding::new(
+        Severity::Info,
+        "watchdog_unused",
+        text,
+        "mend that, or set watchdog.mode: off",
+    ))
+}
+
+/// A write that takes a tenth of the ttl is a tenth of what the lease may lose.
+pub(super) fn slow_log(snapshot: &Snapshot) -> Option<Finding> {
+    let slowest_ms = snapshot.view.raft.fsync_max_us / 1000;
+    let slow = slowest_ms > snapshot.dynamic.ttl_ms / 10;
+    let text = format!("a write of its Raft log took {slowest_ms} ms, more than a tenth of ttl");
+    let remedy = "put raft.data_dir onto a disk that PostgreSQL does not fill, or raise ttl";
+    slow.then(|| warning("slow_log", text, remedy))
+}
+
+/// Weak protection of this node's interfaces.
+pub fn secrets(config: &Config) -> Vec<Finding> {
+    let found = [short_password(config), open_raft(config), plain_rest(config)];
+    found.into_iter().flatten().map(|finding| finding.of(&config.name)).collect()
+}
+
+fn short_password(config: &Config) -> Option<Finding> {
+    let password = config.raft.password.as_ref()?;
+    let text = format!("raft.password has fewer than {PASSWORD_LENGTH} characters");
+    let remedy = "set a longer one, node by node, with the old one as raft.password_previous";
+    let short = password.0.chars().count() < PASSWORD_LENGTH;
+    short.then(|| warning("short_password", text, remedy))
+}
+
+fn open_raft(config: &Config) -> Option<Finding> {
+    let text = "whoever reaches its Raft port is a member (raft.insecure)";
+    let open = config.raft.insecure && config.raft.password.is_none();
+    open.then(|| critical("open_raft", text, "set raft.password on all nodes"))
+}
+
+fn plain_rest(config: &Config) -> Option<Finding> {
+    let rest = &config.restapi;
+    let plain = rest.asks_for_password() && rest.tls.is_none() && rest.plain_changes;
+    let text = "clients may send the password of its REST interface in clear";
+    let remedy = "set restapi.plain: reads (`surus ctl` speaks TLS by itself), or restapi.certfile";
+    (plain && !is_loopback(&rest.connect_address.host)).then(|| warning("plain_rest", text, remedy))
+}

@@ -1,0 +1,188 @@
+//! The work that belongs to the states of the flow `node`.
+use super::{Activity, Node};
+use crate::cluster::state::command::Command;
+use crate::cluster::sync::SyncStep;
+use crate::operation::{FlowInput, Operation, Release, StartAs, StopMode, WipePermission};
+
+/// The operation for a state with this activity.
+pub fn operation(node: &Node, activity: Activity) -> Operation {
+    let epoch = node.epoch;
+    match activity {
+        Activity::InspectNode => Operation::InspectNode,
+        Activity::DisarmGuard => Operation::DisarmGuard,
+        Activity::SetAside => {
+            Operation::MoveDataDirectoryAside { suffix: String::from("failed_bootstrap") }
+        }
+        Activity::RunClusterInitFlow => Operation::Run(FlowInput::ClusterInit {
+            epoch,
+            has_data: node.own().has_copy(),
+            runs: node.inspection.unmanaged,
+            remote: node.remote.clone(),
+        }),
+        Activity::RunReplicaBuildFlow => Operation::Run(FlowInput::ReplicaBuild {
+            permission: node.permission.clone().unwrap_or(WipePermission::OwnLeftovers),
+            methods: node.rules.methods.clone(),
+            reinit: node.reinit.clone().unwrap_or_default(),
+            creates: false,
+        }),
+        Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },
+        Activity::RunRejoinFlow => Operation::Run(FlowInput::Rejoin {
+            source: node.upstream.clone().unwrap_or_default(),
+            rules: node.rules.clone(),
+        }),
+        Activity::StartStandby => {
+            Operation::StartPostgres { start_as: StartAs::Standby { source: None } }
+        }
+        Activity::PointUpstream => Operation::PointUpstream { source: node.upstream.clone() },
+        Activity::StopStreaming => Operation::StopStreaming,
+        Activity::CheckDivergence => {
+            Operation::CheckDivergence { source: node.upstream.clone().unwrap_or_default() }
+        }
+        Activity::RunPromoteFlow => Operation::Run(promotion(node)),
+        Activity::ReturnLease => Operation::Propose { command: returns_lease(epoch) },
+        Activity::ClearFailover => Operation::Propose {
+            command: Command::ClearFailover {
+                expected: node.hand_over.as_ref().map(|(request, _)| request.clone()),
+            },
+        },
+        Activity::ApplySyncStep => sync_operation(node),
+        Activity::RunStandbyLeaderFlow => Operation::Run(FlowInput::StandbyLeader {
+            epoch,
+            remote: node.remote.clone().unwrap_or_default(),
+        }),
+        Activity::RunStepDownFlow => Operation::Run(FlowInput::StepDown { epoch }),
+        // It leads already, on what was set aside for it.
+        Activity::LeaveStandby => Operation::Propose { command: forgets_remote(epoch) },
+        Activity::RunRecoveryFlow => Operation::Run(FlowInput::Restart {
+            start_as: StartAs::Primary { epoch },
+            crashed: true,
+        }),
+        Activity::RunRestartFlow => Operation::Run(restart(node)),
+        Activity::RunSwitchoverFlow => Operation::Run(FlowInput::Switchover {
+            epoch,
+            candidate: node.hand_over.as_ref().and_then(|(_, c)| c.clone()),
+        }),
+        Activity::RunReleaseFlow => demotion(node, StopMode::Immediate, "cannot serve its lease"),
+        Activity::RunDemotionFlow => {
+            Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release: None })
+        }
+        Activity::RunShutdownFlow if node.led_when_stopped => {
+            demotion(node, StopMode::Fast, "the daemon stops")
+        }
+        Activity::RunShutdownFlow => {
+            Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release: None })
+        }
+        Activity::GiveUpVote => Operation::GiveUpVote,
+    }
+}
+
+fn demotion(node: &Node, mode: StopMode, reason: &str) -> Operation {
+    let release = Release { epoch: node.epoch, reason: reason.to_string(), hand_over_to: None };
+    Operation::Run(FlowInput::Demote { mode, release: Some(release) })
+}
+
+fn restart(node: &Node) -> FlowInput {
+    let start_as = if node.writes {
+        StartAs::Primary { epoch: node.epoch }
+    } else {
+        StartAs::Standby { source: node.upstream.clone() }
+    };
+    FlowInput::Restart { start_as, crashed: false }
+}
+
+fn promotion(node: &Node) -> FlowInput {
+    FlowInput::Promote {
+        epoch: node.epoch,
+        pre_promote: node.pre_promote,
+        start_needed: false,
+        set_aside: node.reserved_timeline,
+    }
+}
+
+/// It is a standby, and its own facts tell how far its WAL goes.
+fn returns_lease(epoch: u64) -> Command {
+    Command::Release {
+        epoch,
+        reason: String::from("its holder may not be promoted under it"),
+        shutdown: None,
+        hand_over_to: None,
+        carried_out: false,
+    }
+}
+
+fn sync_operation(node: &Node) -> Operation {
+    match &node.sync_step {
+        Some(SyncStep::Apply(value)) => {
+            Operation::SetSynchronousStandbyNames { value: value.clone() }
+        }
+        Some(SyncStep::Publish(sync)) => Operation::Propose {
+            command: Command::SetSync {
+                epoch: node.epoch,
+                sync: sync.clone(),
+                expected: Some(node.sync_version),
+            },
+        },
+        None => Operation::SetSynchronousStandbyNames { value: String::new() },
+    }
+}
+
+/// The server writes already, whatever the configuration is by now.
+fn forgets_remote(epoch: u64) -> Command {
+    Command::LeaveStandby { epoch, timeline: Some(0), config_version: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::FailoverRequest;
+    use crate::operation::ReinitOptions;
+
+    /// The operator may have given another order since.
+    #[test]
+    fn only_the_order_that_cannot_be_carried_out_is_dropped() {
+        let request = FailoverRequest { leader: Some("a".into()), ..FailoverRequest::default() };
+        let node = Node { hand_over: Some((request.clone(), None)), ..Node::default() };
+        let command = Command::ClearFailover { expected: Some(request) };
+        assert_eq!(operation(&node, Activity::ClearFailover), Operation::Propose { command });
+    }
+
+    /// A value in the place of its neighbour removes data, or promotes to a timeline that another has.
+    #[test]
+    fn each_flow_begins_with_what_the_node_knows() {
+        let known = Node { epoch: 4, reserved_timeline: 9, pre_promote: true, ..Node::default() };
+        let node = Node { writes: true, ..known };
+        let primary = || StartAs::Primary { epoch: 4 };
+        let (pre_promote, start_needed, set_aside) = (true, false, 9);
+        let promote = FlowInput::Promote { epoch: 4, pre_promote, start_needed, set_aside };
+        let (permission, reinit) = (WipePermission::OwnLeftovers, ReinitOptions::default());
+        let (methods, creates) = (Vec::new(), false);
+        let build = FlowInput::ReplicaBuild { permission, methods, reinit, creates };
+        let reason = String::from("cannot serve its lease");
+        let release = Some(Release { epoch: 4, reason, hand_over_to: None });
+        let mode = StopMode::Immediate;
+        for (activity, input) in [
+            (Activity::RunRecoveryFlow, FlowInput::Restart { start_as: primary(), crashed: true }),
+            (Activity::RunRestartFlow, FlowInput::Restart { start_as: primary(), crashed: false }),
+            (Activity::RunPromoteFlow, promote),
+            (Activity::RunReplicaBuildFlow, build),
+            (Activity::RunDemotionFlow, FlowInput::Demote { mode, release: None }),
+            (Activity::RunReleaseFlow, FlowInput::Demote { mode, release }),
+        ] {
+            assert_eq!(operation(&node, activity), Operation::Run(input));
+        }
+    }
+
+    #[test]
+    fn only_a_leader_gives_a_lease_back_when_the_daemon_stops() {
+        let gives = |led_when_stopped| {
+            let node = Node { led_when_stopped, ..Node::default() };
+            match operation(&node, Activity::RunShutdownFlow) {
+                Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release, .. }) => {
+                    release.is_some()
+                }
+                other => panic!("{other:?}"),
+            }
+        };
+        assert!(gives(true) && !gives(false));
+    }
+}

@@ -1,0 +1,230 @@
+//! Each condition holds by its own change of the situation, and by no other.
+use super::*;
+use crate::chart::{Implementation, Name};
+use crate::cluster::facts::DataDirectory;
+use crate::cluster::state::FailoverRequest;
+use crate::cluster::sync::SyncStep;
+use crate::flow::node::tests::{cluster, server, source};
+use crate::flow::node::{CHART, Event};
+use crate::machine::Input;
+use crate::node::situation::{Demotion, HandOver, LocalServer};
+use crate::operation::{Remote, Report};
+
+/// Each row of `deciding` stands for one assessment, and each assessment that calls for work has
+/// one row: the order of the rows does not matter.
+#[test]
+fn deciding_has_one_row_for_each_assessment() {
+    let chart = &CHART;
+    let deciding = chart.states.iter().position(|state| state.name == "deciding").expect("a state");
+    let rows = chart.edges_of(deciding).filter_map(|edge| edge.guard);
+    let guards = rows.map(|guard| Guard::ALL[guard].0);
+    let mut assessments: Vec<Assessment> =
+        guards.map(|guard| assessed_by(guard).expect("judged by the assessment")).collect();
+    assessments.sort();
+    let work = Assessment::Settled as usize;
+    let numbers: Vec<usize> = assessments.iter().map(|assessment| *assessment as usize).collect();
+    assert_eq!(numbers, (0..work).collect::<Vec<_>>());
+}
+
+#[test]
+fn only_an_end_as_diverged_calls_for_a_rejoin() {
+    let calls = |state: &str| {
+        let report = Report::Ended { flow: "standby_leader".into(), state: state.into() };
+        Node::default().allows(Guard::HasDivergedFromRemote, &Input::Done { visit: 0, report })
+    };
+    assert!(calls("diverged") && !calls("yielded"));
+}
+
+/// A primary that leads under epoch 4, and its situation.
+fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
+    let mut node = Node { epoch: 4, upstream: Some(source("b")), ..Node::default() };
+    let mut situation = Situation {
+        lease: LeaseStatus::Mine { epoch: 4, creates: false },
+        cluster: cluster(Some("771")),
+        upstream: Some(source("b")),
+        local: LocalServer { armed: Some(4), guarded: true, ..server(Some(false)) },
+        ..Situation::default()
+    };
+    bend(&mut node, &mut situation);
+    let event = Event::SituationChanged(Box::new(situation));
+    node.allows(guard, &Input::Event(event))
+}
+
+#[test]
+fn a_leader_without_a_change_does_nothing() {
+    let held = [Guard::LeadsHere, Guard::LeadsAndIsWritable];
+    for (guard, name) in Guard::ALL {
+        assert_eq!(holds(*guard, |_, _| {}), held.contains(guard), "{name}");
+    }
+}
+
+type Bend = fn(&mut Node, &mut Situation);
+
+/// Each guard holds by one change of that situation.
+#[test]
+fn each_guard_has_its_own_condition() {
+    let cases: [(Guard, Bend); 25] = [
+        (Guard::StopAsked, |_, s| s.requests.stop = true),
+        (Guard::StopsInPause, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
+        (Guard::MustStartFirst, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
+        (Guard::EndedInPause, |_, s| (s.local.postmaster_alive, s.policy.paused) = (false, true)),
+        (Guard::EndedInPause, |_, s| {
+            (s.local.postmaster_alive, s.policy.is_returning) = (false, true);
+        }),
+        (Guard::GuardIsMissing, |_, s| (s.local.armed, s.policy.paused) = (None, true)),
+        (Guard::PauseHasBegun, |_, s| s.policy.paused = true),
+        (Guard::PauseIsOver, |node, _| node.paused = true),
+        (Guard::ForeignClusterRuns, |_, s| s.local.foreign = true),
+        (Guard::MustStepDown, |_, s| s.standby.remote = Some(Remote::default())),
+        (Guard::HasNeverFollowed, |_, s| s.standby.never_followed = true),
+        (Guard::LeaseIsLost, |node, _| node.epoch = 3),
+        (Guard::LeaderChanged, |_, s| s.upstream = Some(source("c"))),
+        (Guard::UpstreamChanged, |_, s| s.upstream = Some(source("c"))),
+        (Guard::PostmasterIsGone, |_, s| s.local.postmaster_alive = false),
+        (Guard::IsTimelineBehind, |_, s| s.timeline_behind_since = Some(2)),
+        (Guard::IsTimelineBehind, |node, s| {
+            (node.timeline_behind_since, s.timeline_behind_since) = (5, Some(4));
+        }),
+        (Guard::DataIsGone, |_, s| s.local.data_is_gone = true),
+        (Guard::DataIsBack, |node, s| {
+            (node.inspection.data, s.local.data_is_back) = (DataDirectory::Empty, true);
+        }),
+        (Guard::RestartAsked, |_, s| s.requests.restart = true),
+        (Guard::SyncStepIsDue, |_, s| s.sync.step = Some(SyncStep::Publish(None))),
+        (Guard::LeadsHere, |_, s| {
+            (s.standby.remote, s.standby.demotion) = (Some(Remote::default()), Demotion::Owed);
+        }),
+        (Guard::StopsWithoutPostgres, |node, s| {
+            (node.inspection.unmanaged, s.local.in_recovery) = (true, None);
+            s.requests.stop = true;
+        }),
+        (Guard::ReinitializeForced, |_, s| {
+            s.lease = LeaseStatus::Theirs { leader: Some(String::from("b")) };
+            s.requests.reinitialize = true;
+        }),
+        (Guard::PrimaryLostItsLease, |_, s| {
+            (s.lease, s.local.guarded) = (LeaseStatus::Nobody, false);
+        }),
+    ];
+    for (guard, bend) in cases {
+        assert!(holds(guard, bend), "{guard}");
+    }
+}
+
+/// The same changes where something else forbids it.
+#[test]
+fn no_guard_holds_where_one_of_its_conditions_is_missing() {
+    let cases: [(Guard, Bend); 21] = [
+        (Guard::DataIsBack, |_, s| s.local.data_is_back = true),
+        (Guard::DataIsBack, |node, _| node.inspection.data = DataDirectory::Empty),
+        (Guard::MustStepDown, |_, s| {
+            (s.standby.remote, s.local.in_recovery) = (Some(Remote::default()), Some(true));
+        }),
+        (Guard::LeaderChanged, |node, s| (node.upstream, s.upstream) = (Some(source("c")), None)),
+        (Guard::UpstreamChanged, |node, s| (node.upstream, s.upstream) = (Some(source("c")), None)),
+        (Guard::IsTimelineBehind, |node, s| {
+            (node.timeline_behind_since, s.timeline_behind_since) = (2, Some(2));
+        }),
+        (Guard::IsTimelineBehind, |node, s| {
+            (node.upstream, s.timeline_behind_since) = (None, Some(2));
+        }),
+        (Guard::DataIsGone, |_, s| {
+            (s.local.data_is_gone, s.local.postmaster_alive) = (true, false);
+        }),
+        (Guard::DataIsGone, |_, s| (s.local.data_is_gone, s.policy.paused) = (true, true)),
+        (Guard::ForeignClusterRuns, |_, s| {
+            (s.local.foreign, s.local.postmaster_alive) = (true, false);
+        }),
+        (Guard::HasNeverFollowed, |_, s| {
+            (s.lease, s.standby.never_followed) = (LeaseStatus::Nobody, true);
+        }),
+        (Guard::SyncStepIsDue, |_, s| {
+            (s.lease, s.sync.step) = (LeaseStatus::Nobody, Some(SyncStep::Publish(None)));
+        }),
+        (Guard::PrimaryLostItsLease, |node, s| {
+            (node.epoch, s.lease, s.local.guarded) = (0, LeaseStatus::Nobody, false);
+        }),
+        (Guard::PrimaryLostItsLease, |_, s| s.local.guarded = false),
+        (Guard::PrimaryLostItsLease, |_, s| s.lease = LeaseStatus::Nobody),
+        (Guard::PrimaryLostItsLease, |_, s| {
+            (s.lease, s.local.guarded, s.policy.paused) = (LeaseStatus::Nobody, false, true);
+        }),
+        (Guard::PrimaryLostItsLease, |_, s| {
+            (s.lease, s.local.guarded, s.local.in_recovery) =
+                (LeaseStatus::Nobody, false, Some(true));
+        }),
+        (Guard::LeadsHere, |_, s| s.standby.remote = Some(Remote::default())),
+        (Guard::MustStepDown, |_, s| {
+            (s.standby.remote, s.local.postmaster_alive) = (Some(Remote::default()), false);
+        }),
+        (Guard::StopsWithoutPostgres, |_, s| s.requests.stop = true),
+        (Guard::ReinitializeForced, |_, s| s.requests.reinitialize = true),
+    ];
+    for (guard, bend) in cases {
+        assert!(!holds(guard, bend), "{guard}");
+    }
+}
+
+/// The same of those that ask whether the cluster is paused.
+#[test]
+fn no_guard_of_a_pause_holds_where_one_of_its_conditions_is_missing() {
+    let cases: [(Guard, Bend); 15] = [
+        (Guard::MustStartFirst, |_, s| s.requests.stop = true),
+        (Guard::MustStartFirst, |_, s| s.policy.paused = true),
+        (Guard::MustStartFirst, |_, s| {
+            (s.requests.stop, s.policy.paused, s.policy.pause_ends) = (true, true, true);
+        }),
+        (Guard::StopsInPause, |_, s| s.requests.stop = true),
+        (Guard::StopsInPause, |_, s| s.policy.paused = true),
+        (Guard::StopsInPause, |_, s| {
+            (s.requests.stop, s.policy.paused, s.policy.pause_ends) = (true, true, true);
+        }),
+        (Guard::EndedInPause, |_, s| s.policy.paused = true),
+        (Guard::EndedInPause, |_, s| s.local.postmaster_alive = false),
+        (Guard::GuardIsMissing, |_, s| s.local.armed = None),
+        (Guard::GuardIsMissing, |_, s| s.policy.paused = true),
+        (Guard::GuardIsMissing, |_, s| {
+            (s.local.armed, s.policy.paused, s.local.in_recovery) = (None, true, Some(true));
+        }),
+        (Guard::GuardIsMissing, |node, s| {
+            (node.epoch, s.local.armed, s.policy.paused) = (3, None, true);
+        }),
+        (Guard::GuardIsMissing, |node, s| {
+            (s.local.armed, s.policy.paused) = (None, true);
+            node.remote = Some(Remote::default());
+        }),
+        (Guard::PauseHasBegun, |node, s| (node.paused, s.policy.paused) = (true, true)),
+        (Guard::PauseIsOver, |node, s| (node.paused, s.policy.paused) = (true, true)),
+    ];
+    for (guard, bend) in cases {
+        assert!(!holds(guard, bend), "{guard}");
+    }
+}
+
+#[test]
+fn a_switchover_is_due_only_with_a_member_to_take_over() {
+    let due = |guard, candidate: Option<&str>| {
+        holds(guard, |_, s| {
+            let (request, candidate) = (FailoverRequest::default(), candidate.map(str::to_owned));
+            s.hand_over = Some(HandOver { request, candidate });
+        })
+    };
+    assert!(due(Guard::HandOverIsDue, Some("b")) && !due(Guard::HandOverIsDue, None));
+    assert!(due(Guard::HandOverIsImpossible, None) && !due(Guard::HandOverIsImpossible, Some("b")));
+}
+
+/// A daemon that has just come back has no answered renewal yet; its guard knows.
+#[test]
+fn a_lease_is_lost_to_another_or_with_the_guard() {
+    let lost = |lease: LeaseStatus, guarded, armed, paused| {
+        holds(Guard::LeaseIsLost, |_, s| {
+            (s.lease, s.policy.paused) = (lease, paused);
+            (s.local.guarded, s.local.armed) = (guarded, armed);
+        })
+    };
+    assert!(lost(LeaseStatus::Theirs { leader: None }, true, Some(4), false));
+    assert!(!lost(LeaseStatus::Nobody, true, Some(4), false));
+    assert!(lost(LeaseStatus::Nobody, false, Some(4), false));
+    assert!(lost(LeaseStatus::Nobody, false, None, false));
+    assert!(!lost(LeaseStatus::Nobody, false, None, true), "in a pause that proves nothing");
+}

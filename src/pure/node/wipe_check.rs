@@ -1,0 +1,132 @@
+//! The answer to a node that is about to remove its copy of the cluster, which may need just this one (promise P4).
+use crate::cluster::Millis;
+use crate::cluster::state::{Lease, Purpose};
+use crate::config::{Dynamic, PostgresSettings};
+use crate::operation::WipePermission;
+use crate::view::View;
+
+/// Longest wait in ms for a leader that was chosen just now, or starts again, to accept writes.
+pub const LEADER_MS_MAX: Millis = 60_000;
+
+/// The keys of the configuration with which a rejoin removes data that cannot be rewound, or diverged.
+pub const ON_REWIND_FAILURE: &str = "remove_data_directory_on_rewind_failure";
+pub const ON_DIVERGED_TIMELINES: &str = "remove_data_directory_on_diverged_timelines";
+
+/// True while this key permits a removal; no other name does.
+pub fn is_permitted_by(key: &str, settings: &PostgresSettings, dynamic: &Dynamic) -> bool {
+    let value = match key {
+        ON_REWIND_FAILURE => settings.remove_data_directory_on_rewind_failure,
+        // What diverged from another site is for the operator to judge.
+        ON_DIVERGED_TIMELINES if dynamic.standby_cluster.is_none() => {
+            settings.remove_data_directory_on_diverged_timelines
+        }
+        _ => None,
+    };
+    value == Some(true)
+}
+
+/// The answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clearing {
+    /// Another copy leads, or what lies here is none.
+    Permitted,
+    /// Another member holds the lease and does not accept writes: it is promoted, or starts again. The copy stays
+    /// unless that ends within [`LEADER_MS_MAX`].
+    Awaited,
+    /// The copy stays.
+    Refused,
+}
+
+impl Clearing {
+    /// The answer by this node's view at `now`, in ms of its own clock.
+    pub fn of(
+        permission: &WipePermission,
+        view: &View,
+        dynamic: &Dynamic,
+        now: Millis,
+    ) -> Clearing {
+        let is_attested = match permission {
+            WipePermission::OwnLeftovers => return Clearing::Permitted,
+            WipePermission::Operator { .. } => true,
+            WipePermission::NewerCopyElsewhere { epoch, .. } => view.cluster.epoch == *epoch,
+        };
+        let lease = view.cluster.lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead);
+        let Some(lease) = lease else { return Clearing::Refused };
+        match another_copy_leads(view, lease, dynamic, now) {
+            true if is_attested => Clearing::Permitted,
+            false if lease.holder != view.own_id => Clearing::Awaited,
+            _ => Clearing::Refused,
+        }
+    }
+}
+
+/// True while another member leads and was heard of lately; it has to accept writes, or to follow the remote of a
+/// standby cluster. For the leader of such a cluster the other copy is the remote's.
+fn another_copy_leads(view: &View, lease: &Lease, dynamic: &Dynamic, now: Millis) -> bool {
+    let remote = dynamic.standby_cluster.as_ref();
+    if lease.holder == view.own_id {
+        return view.lease.held && remote.is_some_and(|remote| remote.host.is_some());
+    }
+    view.reports(now, dynamic.ttl_ms).get(lease.holder).is_some_and(|facts| {
+        remote.is_some() || facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::view::Heard;
+
+    /// The lease 3 of this member, whose PostgreSQL answered at 50,000 ms, as node 1 sees it.
+    fn leads(holder: u64, in_recovery: bool) -> View {
+        let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
+        let facts = Facts { raft_id: holder, sql, ..Facts::default() }.into();
+        let mut view = View { own_id: 1, ..View::default() };
+        view.facts = [(holder, Heard { facts, heard_at: 50_000 })].into();
+        view.cluster.lease = Some(Lease::new(holder, 3, 30_000, Purpose::Lead));
+        (view.cluster.epoch, view.lease.held) = (3, holder == 1);
+        view
+    }
+
+    fn judged(view: &View, now: Millis) -> Clearing {
+        let permission = WipePermission::Operator { what: "reinitialize".into() };
+        Clearing::of(&permission, view, &Dynamic::default(), now)
+    }
+
+    #[test]
+    fn a_copy_goes_once_another_member_accepts_writes() {
+        assert_eq!(judged(&leads(2, false), 50_001), Clearing::Permitted);
+        assert_eq!(judged(&leads(2, true), 50_001), Clearing::Awaited, "it is being promoted");
+        assert_eq!(judged(&leads(1, false), 50_001), Clearing::Refused, "it is the leader's own");
+        assert_eq!(judged(&View::default(), 50_001), Clearing::Refused, "no member leads");
+    }
+
+    /// It may be gone for good, and with it the last other copy.
+    #[test]
+    fn a_leader_that_is_silent_makes_no_copy_needless() {
+        assert_eq!(judged(&leads(2, false), 55_000), Clearing::Awaited);
+    }
+
+    /// The leader of a later lease may lack what this copy has.
+    #[test]
+    fn a_newer_copy_counts_only_under_the_lease_that_attested_it() {
+        let (view, dynamic) = (leads(2, false), Dynamic::default());
+        let judged = |epoch: u64| {
+            let permission = WipePermission::NewerCopyElsewhere { leader: "n2".into(), epoch };
+            Clearing::of(&permission, &view, &dynamic, 50_001)
+        };
+        assert_eq!((judged(2), judged(3)), (Clearing::Refused, Clearing::Permitted));
+    }
+
+    #[test]
+    fn a_standby_clusters_leader_has_its_other_copy_elsewhere() {
+        let config = serde_json::json!({"standby_cluster": {"host": "elsewhere"}});
+        let dynamic = Dynamic::from_value(Some(&config));
+        let permission = WipePermission::Operator { what: "reinitialize".into() };
+        let judged = |view: &View| Clearing::of(&permission, view, &dynamic, 50_001);
+        assert_eq!(judged(&leads(1, true)), Clearing::Permitted);
+        assert_eq!(judged(&leads(2, true)), Clearing::Permitted, "it never accepts writes");
+    }
+}

@@ -1,0 +1,245 @@
+//! Changes of the dynamic configuration: the values that may be stored, and the result of a patch.
+//!
+//! Patroni stores anything and ignores it later; Surus refuses a wrong value at once. Unknown keys
+//! are stored as they are.
+use serde_json::{Map, Value};
+
+use crate::cluster::state::config_patch::merge;
+use crate::config::dynamic::ignore_slots::covers_nothing;
+use crate::config::dynamic::permanent_slots;
+use crate::config::dynamic::slots_copy::restarts;
+use crate::config::redact::{HIDDEN, redacted_text};
+use crate::config::section::by_role::{holds_parameters, without_role};
+use crate::config::value::scalar::{parse_bool, parse_int};
+use crate::config::{Dynamic, SynchronousMode};
+use crate::patroni::Answer;
+use crate::postgres::hba::unreadable;
+use crate::postgres::slot::slot_name;
+
+/// The configuration after a patch, by the same rule by which the log applies it.
+pub fn patched(current: &Value, patch: &Value) -> Value {
+    let mut merged = current.clone();
+    merge(&mut merged, patch);
+    merged
+}
+
+/// The patch that also deletes its parameters where they are stored in another spelling: PostgreSQL takes names in any
+/// case, and would read both.
+pub fn in_one_spelling(current: &Value, mut patch: Value) -> Value {
+    let sections = patch.get_mut("postgresql").and_then(Value::as_object_mut);
+    for (key, given) in sections.into_iter().flatten().filter(|(key, _)| holds_parameters(key)) {
+        let stored = current["postgresql"][key.as_str()].as_object();
+        let (Some(given), Some(stored)) = (given.as_object_mut(), stored) else { continue };
+        let is_given = |name: &String| given.keys().any(|other| other.eq_ignore_ascii_case(name));
+        let others = stored.keys().filter(|name| is_given(name) && !given.contains_key(*name));
+        let others: Vec<(String, Value)> = others.map(|name| (name.clone(), Value::Null)).collect();
+        given.extend(others);
+    }
+    patch
+}
+
+/// The part of a change that differs from what is stored: a fault that was there before does not
+/// refuse it.
+pub fn different(current: Option<&Value>, change: &Map<String, Value>) -> Map<String, Value> {
+    let mut left = change.clone();
+    let Some(current) = current else { return left };
+    left.retain(|key, value| current.get(key) != Some(value));
+    if let Some(Value::Object(postgresql)) = left.get_mut("postgresql") {
+        postgresql.retain(|key, value| current["postgresql"].get(key) != Some(value));
+    }
+    left
+}
+
+/// What a change has no effect with: keys that nobody knows, or that are one node's own. What was so
+/// before is left out.
+pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
+    let known = Dynamic::from_value(before).warnings;
+    let now = Dynamic::from_value(Some(after)).warnings;
+    now.into_iter().filter(|warning| !known.contains(warning)).collect()
+}
+
+/// Refuses values that no node could use. Null is fine: in a patch it deletes.
+pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
+    if let Some(key) = change.iter().find_map(|(key, value)| holds_hidden(value).then_some(key)) {
+        let text = format!(
+            "{key} holds {HIDDEN} in place of a secret: read /config as an admin, by this node's own name \
+             or address, and change that; nothing was changed"
+        );
+        return Err(Answer::new(400, text));
+    }
+    change.iter().try_for_each(|(key, value)| check_key(key, value))?;
+    check_remote_port(change)?;
+    let Some(Value::Object(postgresql)) = change.get("postgresql") else {
+        return Ok(());
+    };
+    postgresql.iter().try_for_each(|(key, value)| check_postgresql(key, value))
+}
+
+/// Refuses slots that no node could make. `after` is the whole configuration: a patch may hold a part of a slot.
+pub fn check_slots(before: Option<&Value>, after: &Value) -> Result<(), Answer> {
+    for key in permanent_slots::KEYS {
+        for (name, slot) in after[key].as_object().into_iter().flatten() {
+            let is_new = before.is_none_or(|before| before[key][name] != *slot);
+            if let Some(why) = permanent_slots::obstacle(slot).filter(|_| is_new) {
+                let text = format!("{key}.{name} {why}; nothing was changed");
+                return Err(Answer::new(400, text));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// True for what a reader who is no admin was shown.
+fn holds_hidden(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.contains(HIDDEN),
+        Value::Array(items) => items.iter().any(holds_hidden),
+        Value::Object(map) => map.values().any(holds_hidden),
+        _ => false,
+    }
+}
+
+fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
+    let expected = match key {
+        "ttl" => {
+            let long = parse_int(value, Some("s")).filter(|s| *s >= 2).map(|_| ());
+            long.ok_or("an integer of at least 2 (seconds)")
+        }
+        "loop_wait" | "retry_timeout" => at_least(1, value, Some("s"))
+            .ok_or("a positive integer (seconds), or with its unit (\"10s\")"),
+        "max_timelines_history" => {
+            at_least(0, value, None).ok_or("an integer that is not negative")
+        }
+        "maximum_lag_on_failover" => at_least(0, value, Some("B"))
+            .ok_or("an integer that is not negative (bytes), or with its unit (\"1MB\")"),
+        "primary_start_timeout"
+        | "master_start_timeout"
+        | "primary_stop_timeout"
+        | "master_stop_timeout"
+        | "primary_race_backoff"
+        | "member_slots_ttl"
+        | "dead_voter_timeout"
+        | "rekey_after" => {
+            at_least(0, value, Some("s")).ok_or("a time such as 1800 (seconds) or \"30min\"")
+        }
+        "maximum_lag_on_syncnode" => at_least(i64::MIN, value, Some("B")).ok_or("an integer"),
+        "synchronous_node_count" | "voters_max" => {
+            at_least(1, value, None).ok_or("a positive integer")
+        }
+        "check_timeline"
+        | "synchronous_mode_strict"
+        | "failsafe_mode"
+        | "pause"
+        | "join_requires_token" => boolean(value),
+        "synchronous_mode" => {
+            SynchronousMode::parse(value).map(|_| ()).ok_or("true, false or \"quorum\"")
+        }
+        "postgresql" | "standby_cluster" => object(value),
+        "slots" | "permanent_slots" | "permanent_replication_slots" => slots(value),
+        "slots_copy" => {
+            value.as_str().and_then(restarts).map(|_| ()).ok_or("\"restart\" or \"wait\"")
+        }
+        "ignore_slots" => ignored(value),
+        _ => Ok(()),
+    };
+    refuse(key, value, expected)
+}
+
+/// With a slip in its port the cluster would step down for whatever server is at port 5432 there.
+fn check_remote_port(change: &Map<String, Value>) -> Result<(), Answer> {
+    let port = change.get("standby_cluster").map_or(&Value::Null, |section| &section["port"]);
+    let is_port = parse_int(port, None).is_some_and(|port| (1..=65535).contains(&port));
+    let fits = is_port || port.as_str() == Some("");
+    refuse("standby_cluster.port", port, fits.then_some(()).ok_or("a port from 1 to 65535"))
+}
+
+fn check_postgresql(key: &str, value: &Value) -> Result<(), Answer> {
+    let expected = match without_role(key) {
+        "parameters" | "recovery_conf" | "callbacks" => object(value),
+        "callbacks_mode" => {
+            let mode = value.as_str().unwrap_or_default();
+            let known = ["kill", "queue"].iter().any(|known| known.eq_ignore_ascii_case(mode));
+            known.then_some(()).ok_or("kill or queue")
+        }
+        "pg_hba" => rules(value),
+        "pg_ident" => texts(value).map(|_| ()).ok_or("a list of texts"),
+        "use_pg_rewind"
+        | "use_slots"
+        | "remove_data_directory_on_rewind_failure"
+        | "remove_data_directory_on_diverged_timelines" => boolean(value),
+        _ => Ok(()),
+    };
+    let rule = (without_role(key) == "pg_hba").then(|| first_bad_rule(value));
+    refuse(&format!("postgresql.{key}"), rule.as_ref().unwrap_or(value), expected)
+}
+
+fn refuse(key: &str, value: &Value, expected: Result<(), &str>) -> Result<(), Answer> {
+    match expected {
+        Err(expected) if !value.is_null() => {
+            let text = format!("{key} must be {expected}, not {value}; nothing was changed");
+            Err(Answer::new(400, text))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn boolean(value: &Value) -> Result<(), &'static str> {
+    parse_bool(value).map(|_| ()).ok_or("true or false")
+}
+
+/// A whole number as the configuration's own reader takes it, with a unit of `base`'s family.
+fn at_least(min: i64, value: &Value, base: Option<&str>) -> Option<()> {
+    parse_int(value, base).filter(|number| *number >= min).map(|_| ())
+}
+
+fn object(value: &Value) -> Result<(), &'static str> {
+    value.is_object().then_some(()).ok_or("an object")
+}
+
+/// Patroni leaves out a slot that PostgreSQL would refuse, and says so in its log alone. A word in `keep_unready` would
+/// count as false, and a promotion drop the slot that was to be kept.
+fn slots(value: &Value) -> Result<(), &'static str> {
+    let decides = |slot: &Value| match &slot["keep_unready"] {
+        Value::Null => true,
+        keeps => parse_bool(keeps).is_some(),
+    };
+    if value.as_object().is_some_and(|slots| !slots.values().all(decides)) {
+        return Err("an object in which each `keep_unready` is true or false");
+    }
+    let fits = |(name, slot): (&String, &Value)| slot.is_null() || slot_name(name) == *name;
+    let named = value.as_object().is_some_and(|slots| slots.iter().all(fits));
+    named.then_some(()).ok_or(
+        "an object whose keys PostgreSQL takes as names of slots (at most 63 of a-z, 0-9 and _)",
+    )
+}
+
+/// The texts of a list, without entries of which only a comment was left.
+fn texts(value: &Value) -> Option<Vec<String>> {
+    let items = value.as_array()?.iter().filter(|item| !item.is_null());
+    items.map(|item| item.as_str().map(str::to_owned)).collect()
+}
+
+fn rules(value: &Value) -> Result<(), &'static str> {
+    let readable = texts(value).is_some_and(|lines| unreadable(&lines).is_empty());
+    readable
+        .then_some(())
+        .ok_or("a list of lines such as \"host all all 10.0.0.0/8 scram-sha-256\"")
+}
+
+/// The first rule that no PostgreSQL can read, which a long list would hide; any other value as it is.
+fn first_bad_rule(value: &Value) -> Value {
+    let lines = texts(value).unwrap_or_default();
+    let first = unreadable(&lines).first().map(|line| Value::from(redacted_text(line)));
+    first.unwrap_or_else(|| value.clone())
+}
+
+/// A rule with a slip in it would leave its slot to be dropped.
+fn ignored(value: &Value) -> Result<(), &'static str> {
+    let good = value.as_array().is_some_and(|rules| !rules.iter().any(covers_nothing));
+    good.then_some(()).ok_or(
+        "a list of rules such as {\"name\": \"barman\"}, with type, database and plugin if need be",
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,117 @@
+//! Rules for pg_hba.conf in the dynamic configuration, and the logins that they shut out here.
+use serde_json::Value;
+
+use crate::config::hba_check::{ShutOut, shut_out_here, shut_out_others};
+use crate::config::{Dynamic, effective};
+use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
+use crate::postgres::hba::login::Way;
+
+/// Judges the next dynamic configuration by this node's own file. A fault that was there before does
+/// not refuse a change.
+///
+/// # Errors
+/// Its rules would keep Surus out of this node's own server.
+pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
+    let Some(own) = &snapshot.config.postgresql else { return Ok(()) };
+    let with = |dynamic: &Dynamic| shut_out_here(own, &effective(own, dynamic));
+    let (before, after) = (with(snapshot.dynamic), with(&Dynamic::from_value(Some(next))));
+    match after.iter().find(|found| !before.contains(found)) {
+        None => Ok(()),
+        Some(found) => {
+            let text = format!("postgresql.{} {found}; nothing was changed", found.key);
+            Err(Answer::new(400, text))
+        }
+    }
+}
+
+/// The rules of `after` that shut out a login which those of `before` let in.
+pub fn warnings(snapshot: &Snapshot, before: Option<&Value>, after: &Value) -> Vec<String> {
+    let known = shut_out(snapshot, &Dynamic::from_value(before));
+    let now = shut_out(snapshot, &Dynamic::from_value(Some(after)));
+    let new = now.iter().filter(|found| !known.contains(found));
+    new.map(|found| format!("postgresql.{} {found}", found.key)).collect()
+}
+
+/// The logins that this node's rules shut out: those of Surus itself, and of the members that would
+/// follow this node, by the addresses at which they are reached.
+pub fn shut_out(snapshot: &Snapshot, dynamic: &Dynamic) -> Vec<ShutOut> {
+    let Some(own) = &snapshot.config.postgresql else { return Vec::new() };
+    let settings = effective(own, dynamic);
+    let mut found = shut_out_here(own, &settings);
+    let others = shut_out_others(own, &settings, Way::Elsewhere);
+    if !others.is_empty() {
+        return found.into_iter().chain(others).collect();
+    }
+    for (id, member, _) in snapshot.members() {
+        let at = member.host_port().filter(|_| id != snapshot.view.own_id);
+        let here = at.map(|at| shut_out_others(own, &settings, Way::from_host(&at.host)));
+        found.extend(here.unwrap_or_default());
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::state::Member;
+    use crate::config::load;
+    use crate::view::{LocalView, View};
+
+    const FILE: &str = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 10.0.0.1:2380}\n\
+        restapi: {listen: 10.0.0.1:8008}\npostgresql: {listen: 0.0.0.0:5432, \
+        connect_address: 10.0.0.1:5432, data_dir: /p, authentication: {superuser: \
+        {username: boss, password: p}, replication: {username: rep, password: p}}}\n";
+
+    /// Judges with the members n1, which asks, and n2; `stored` is in force.
+    fn look<T>(stored: &Value, judge: impl FnOnce(&Snapshot) -> T) -> T {
+        let config = load("surus.yml".as_ref(), FILE, &Default::default()).expect("it is sound");
+        let (dynamic, local) = (Dynamic::from_value(Some(stored)), LocalView::default());
+        let member = |id: u64| {
+            let conn_url = format!("postgres://10.0.0.{id}:5432/postgres");
+            (id, Member { name: format!("n{id}"), conn_url, ..Member::default() })
+        };
+        let mut view = View { own_id: 1, ..View::default() };
+        view.cluster.members = [member(1), member(2)].into();
+        judge(&Snapshot { view: &view, local: &local, dynamic: &dynamic, config: &config, now: 1 })
+    }
+
+    fn rules(lines: &[&str]) -> Value {
+        json!({"postgresql": {"pg_hba": lines}})
+    }
+
+    /// Surus reaches its own server from 127.0.0.1.
+    #[test]
+    fn rules_that_shut_surus_out_are_refused() {
+        let (closed, open) = (
+            rules(&["host all,replication all 10.0.0.0/8 md5"]),
+            rules(&["host all,replication all all md5"]),
+        );
+        let refused = look(&open, |look| may_write(look, &closed)).expect_err("refused");
+        let text = "postgresql.pg_hba keeps Surus out (boss from 127.0.0.1): no line fits; put `host all \
+                    \"boss\" 127.0.0.1/32 scram-sha-256` at its top; nothing was changed";
+        assert_eq!((refused.code, refused.text.as_str()), (400, text));
+        assert_eq!(look(&closed, |look| may_write(look, &open)), Ok(()));
+        assert_eq!(look(&closed, |look| may_write(look, &closed)), Ok(()), "it was so before");
+        assert_eq!(look(&open, |look| may_write(look, &json!({"ttl": 9}))), Ok(()));
+    }
+
+    #[test]
+    fn members_that_could_not_follow_are_told() {
+        let local = "host all all all md5";
+        let told = |line: &str| {
+            let after = rules(&[local, line]);
+            look(&json!({}), |look| warnings(look, None, &after))
+        };
+        assert_eq!(told("host replication rep 10.0.0.0/8 md5"), [""; 0]);
+        let one = told("host replication rep 10.0.0.1/32 md5");
+        assert!(one.len() == 1 && one[0].contains("standbys out (rep from 10.0.0.2)"), "{one:?}");
+        let all = told("# no line for replication");
+        assert!(all.len() == 1 && all[0].contains("standbys out (rep)"), "{all:?}");
+        let known = rules(&[local]);
+        let again = look(&known, |look| warnings(look, Some(&known), &known));
+        assert_eq!(again, [""; 0], "it was so before");
+    }
+}

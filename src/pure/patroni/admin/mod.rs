@@ -1,0 +1,9 @@
+//! Validates the administrative requests of the REST API.
+pub mod config;
+pub mod hba_check;
+pub mod pause;
+pub mod reinit;
+pub mod restart;
+pub mod schedule;
+pub mod switchover;
+pub mod upgrade;

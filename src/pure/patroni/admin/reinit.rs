@@ -1,0 +1,107 @@
+//! `POST /reinitialize`: the conditions of a rebuild, and its options.
+use serde_json::{Map, Value};
+
+use crate::config::value::scalar::parse_bool;
+use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
+
+/// The operator's order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reinit {
+    /// Cancel the running task instead of being refused because of it.
+    pub force: bool,
+    /// Copy from the leader, not from a clonefrom member or a backup.
+    pub from_leader: bool,
+    /// Surus's own: only this method; `None`: all that are configured.
+    pub method: Option<String>,
+    /// Surus's own: only from this member; `None`: any suitable one.
+    pub source: Option<String>,
+    /// Surus's own: overrides `keep_data` of the methods; `None`: as configured.
+    pub keep_data: Option<bool>,
+}
+
+/// The checks that need nothing but the view.
+pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, Answer> {
+    if snapshot.facts().is_some_and(|facts| !facts.has_postgres) {
+        let text = "this node is a witness: it has no PostgreSQL to reinitialize";
+        return Err(Answer::new(503, text));
+    }
+    let Some(leader) = snapshot.view.cluster.leader() else {
+        return Err(Answer::new(503, "Cluster has no leader, can not reinitialize"));
+    };
+    if leader == snapshot.config.name {
+        return Err(Answer::new(503, "I am the leader, can not reinitialize"));
+    }
+    let from_leader = body.get("from_leader").or(body.get("from-leader"));
+    let wanted = Reinit {
+        force: flag(body.get("force"), "force")?.unwrap_or(false),
+        from_leader: flag(from_leader, "from_leader")?.unwrap_or(false),
+        method: text(body.get("method"), "method")?,
+        source: text(body.get("source"), "source")?,
+        keep_data: flag(body.get("keep_data"), "keep_data")?,
+    };
+    match fault(snapshot, &wanted) {
+        Some(text) => Err(Answer::new(400, text)),
+        None => Ok(wanted),
+    }
+}
+
+/// The reason why this cannot be done as ordered, found before anything is stopped for it.
+fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
+    let methods = snapshot.config.postgresql.as_ref().map(|p| p.create_replica_methods.as_slice());
+    let methods = methods.unwrap_or_default();
+    let known = |name: &str| methods.iter().any(|m| m.name == name) || name == "basebackup";
+    if let Some(name) = wanted.method.as_deref().filter(|name| !known(name)) {
+        return Some(format!("{name} is not among postgresql.create_replica_methods"));
+    }
+    let custom = wanted.method.as_deref().is_some_and(|name| name != "basebackup");
+    if wanted.from_leader && (custom || wanted.source.is_some()) {
+        return Some(
+            "from_leader means basebackup from the leader: name no method or source".into(),
+        );
+    }
+    let source = wanted.source.as_deref();
+    if source.is_some_and(|name| snapshot.view.cluster.member_named(name).is_none()) {
+        return Some(format!("{} is not a member", source.unwrap_or_default()));
+    }
+    if source == Some(snapshot.config.name.as_str()) {
+        return Some("a member is not copied from itself".into());
+    }
+    let keeps = |m: &&crate::config::ReplicaMethod| m.name != "basebackup";
+    let none_keeps =
+        if wanted.method.is_some() { !custom } else { !methods.iter().any(|m| keeps(&m)) };
+    if wanted.keep_data == Some(true) && (none_keeps || wanted.from_leader) {
+        return Some("basebackup cannot keep data: name a method that can".into());
+    }
+    None
+}
+
+fn text(value: Option<&Value>, key: &str) -> Result<Option<String>, Answer> {
+    match value {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) if !text.is_empty() => Ok(Some(text.clone())),
+        Some(other) => Err(Answer::new(400, format!("{key} must be a name, not {other}"))),
+    }
+}
+
+/// A boolean in any of Patroni's spellings; anything else is refused, because this request deletes data.
+pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
+    let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+    let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));
+    parse_bool(value).map(Some).ok_or_else(wrong)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Spec: CL-10.
+    #[test]
+    fn booleans_have_patronis_spellings() {
+        let read = |value: Value| flag(Some(&value), "force").map_err(|answer| answer.code);
+        assert_eq!((read(json!("true")), read(json!(1))), (Ok(Some(true)), Ok(Some(true))));
+        assert_eq!((read(json!("off")), read(json!(null))), (Ok(Some(false)), Ok(None)));
+        assert_eq!((read(json!("maybe")), read(json!([]))), (Err(400), Err(400)));
+    }
+}

@@ -1,0 +1,305 @@
+//! `POST /switchover` and `POST /failover`: the checks before, and the outcome after.
+use serde_json::{Map, Value};
+
+use super::schedule;
+use crate::cluster::RaftId;
+use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, Kept, eligible};
+use crate::cluster::state::FailoverRequest;
+use crate::config::SynchronousMode;
+use crate::config::value::scalar::parse_bool;
+use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
+use crate::problem::{Problem, problem};
+
+mod candidates;
+mod consumers;
+mod outcome;
+mod replacement;
+
+pub use candidates::has_permanent_obstacle;
+pub use outcome::{outcome, patience_s, unknown};
+
+/// The endpoint that was called; a failover that names the leader becomes a switchover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Switchover,
+    Failover,
+}
+
+impl Action {
+    fn noun(self) -> &'static str {
+        match self {
+            Action::Switchover => "Switchover",
+            Action::Failover => "Failover",
+        }
+    }
+
+    fn verb(self) -> &'static str {
+        match self {
+            Action::Switchover => "switched",
+            Action::Failover => "failed",
+        }
+    }
+}
+
+/// A request that passed the checks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Accepted {
+    /// The kind of the request, for the answer's text.
+    pub action: Action,
+    /// The request to put into the log.
+    pub request: FailoverRequest,
+    /// The lease of the leader that is down by the operator's word; `None`: the request names none.
+    pub replaces: Option<u64>,
+}
+
+/// First match wins, in Patroni's order. `now_epoch_s` is the wall clock, for schedules only.
+pub fn check(
+    snapshot: &Snapshot,
+    action: Action,
+    body: &Map<String, Value>,
+    now_epoch_s: u64,
+) -> Result<Accepted, Answer> {
+    if !snapshot.fresh() {
+        let text = "no quorum: no majority of the members is heard, so nothing can be agreed on";
+        return Err(Answer::new(503, text));
+    }
+    if let Some(down) = name(body, "leader_is_down")? {
+        return replacement::in_place_of(snapshot, &down, (action, body), now_epoch_s);
+    }
+    let leader = name(body, "leader")?;
+    let candidate = name(body, "candidate")?.or(name(body, "member")?);
+    let scheduled_at = name(body, "scheduled_at")?;
+    required(action, &leader, &candidate)?;
+    if snapshot.view.cluster.is_paused() {
+        in_pause(action, &candidate, &scheduled_at)?;
+    }
+    if scheduled_at.is_some() && action == Action::Failover {
+        return Err(Answer::new(400, "Failover can't be scheduled"));
+    }
+    let scheduled_at = match scheduled_at {
+        None => None,
+        Some(text) => Some(schedule::check(&text, now_epoch_s, "switchover")?),
+    };
+    let action = if leader.is_some() { Action::Switchover } else { action };
+    if leader.is_some() && leader == candidate {
+        return Err(Answer::new(400, "Switchover target and source are the same"));
+    }
+    let request = FailoverRequest { leader, candidate, scheduled_at };
+    let refusal = match request.scheduled_at {
+        None => possible(snapshot, action, &request),
+        Some(_) => conceivable(snapshot, &request),
+    };
+    refusal.map_err(|text| Answer::new(412, text))?;
+    let is_planned = action == Action::Switchover && request.scheduled_at.is_none();
+    if is_planned && body.get("force").and_then(parse_bool) != Some(true) {
+        consumers::go_on(snapshot, &request)?;
+    }
+    if request.scheduled_at.is_some() && body.get("replace").and_then(parse_bool) != Some(true) {
+        none_stands(snapshot, &request)?;
+    }
+    Ok(Accepted { action, request, replaces: None })
+}
+
+/// A text value; empty and null count as absent, other types are refused.
+fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> {
+    match body.get(key) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) if text.is_empty() => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(other) => Err(Answer::new(400, format!("{key} must be text, not {other}"))),
+    }
+}
+
+/// In a pause nobody is chosen, and nothing happens later.
+fn in_pause(
+    action: Action,
+    candidate: &Option<String>,
+    scheduled_at: &Option<String>,
+) -> Result<(), Answer> {
+    let noun = action.noun();
+    if scheduled_at.is_some() && action == Action::Switchover {
+        return Err(Answer::new(400, "Can't schedule switchover in the paused state"));
+    }
+    if candidate.is_none() {
+        let text = format!("{noun} is possible only to a specific candidate in a paused state");
+        return Err(Answer::new(400, text));
+    }
+    Ok(())
+}
+
+fn required(
+    action: Action,
+    leader: &Option<String>,
+    candidate: &Option<String>,
+) -> Result<(), Answer> {
+    let text = match action {
+        Action::Failover if candidate.is_none() => {
+            "Failover could be performed only to a specific candidate"
+        }
+        Action::Switchover if leader.is_none() => {
+            "Switchover could be performed only from a specific leader"
+        }
+        _ => return Ok(()),
+    };
+    Err(Answer::new(400, text))
+}
+
+/// Fails when the named candidate is no member that could ever lead.
+fn exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
+    let member = candidate.map(|name| snapshot.view.cluster.member_named(name));
+    match member {
+        Some(found) if found.is_none_or(|(_, member)| member.witness) => {
+            Err("candidate does not exists".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails when no change of the facts could make a scheduled one possible: the rest is judged when it
+/// is due.
+fn conceivable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Problem> {
+    let cluster = &snapshot.view.cluster;
+    if request.leader.as_deref().is_some_and(|name| cluster.member_named(name).is_none()) {
+        return Err("leader does not exist".into());
+    }
+    let Some(candidate) = request.candidate.as_deref() else { return Ok(()) };
+    exists(snapshot, Some(candidate))?;
+    let id = cluster.member_named(candidate).map(|(id, _)| id).unwrap_or_default();
+    match snapshot.heard(id).is_some_and(|heard| heard.facts.nofailover()) {
+        true => Err(problem!("{candidate} is tagged as nofailover")),
+        false => Ok(()),
+    }
+}
+
+/// Fails while another one is scheduled: it would be forgotten without a word.
+fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
+    let standing = snapshot.view.cluster.failover.as_ref().filter(|standing| *standing != request);
+    let Some((standing, at)) =
+        standing.and_then(|one| one.scheduled_at.as_ref().map(|at| (one, at)))
+    else {
+        return Ok(());
+    };
+    let place = |word: &str, name: &Option<String>| {
+        name.as_ref().map(|name| format!(" {word} {name}")).unwrap_or_default()
+    };
+    let (from, to) = (place("from", &standing.leader), place("to", &standing.candidate));
+    let text = format!(
+        "a switchover{from}{to} is scheduled at {at} already: delete it, or send \"replace\": true"
+    );
+    Err(Answer::new(409, text))
+}
+
+/// Fails, with the sentence of Patroni's refusal, when it cannot be done now.
+fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> Result<(), Problem> {
+    let (leader, candidate) = (request.leader.as_deref(), request.candidate.as_deref());
+    let cluster = &snapshot.view.cluster;
+    if leader.is_some() && leader != cluster.leader() {
+        return Err("leader name does not match".into());
+    }
+    holder_can_hand_over(snapshot)?;
+    let synchronous = !snapshot.in_standby_cluster()
+        && snapshot.dynamic.synchronous_mode == SynchronousMode::On
+        && action == Action::Switchover;
+    let standbys = cluster.sync.as_ref().map(|sync| sync.sync_standby.as_slice()).unwrap_or(&[]);
+    if let Some(candidate) = candidate {
+        let listed = standbys.iter().any(|name| name.eq_ignore_ascii_case(candidate));
+        if synchronous && !listed {
+            return Err("candidate name does not match with sync_standby".into());
+        }
+        exists(snapshot, Some(candidate))?;
+    } else if synchronous && standbys.is_empty() {
+        return Err(refused(action, "can not find sync_standby"));
+    }
+    let others = other_members(snapshot);
+    if others.is_empty() {
+        return Err(refused(action, "cluster does not have members except leader"));
+    }
+    if let Some(leader) = candidate.filter(|name| Some(*name) == cluster.leader()) {
+        return Err(problem!("{leader} is the leader already"));
+    }
+    let named = |name: &&str| candidate.is_none_or(|wanted| wanted == *name);
+    let named: Vec<&str> = others.into_iter().filter(named).collect();
+    match why_none_may_lead(snapshot, request, &named) {
+        None => {
+            candidates::refusal(snapshot, request).map_or(Ok(()), |why| Err(refused(action, &why)))
+        }
+        Some(Ineligible::Lags { lag_bytes, .. }) if candidate.is_some() => {
+            Err(problem!("candidate lags {lag_bytes} bytes"))
+        }
+        Some(_) => Err(refused(action, "no good candidates have been found")),
+    }
+}
+
+/// In a pause the lease of a leader that is not heard ends by no time, because its PostgreSQL may run on; and one whose
+/// PostgreSQL was stopped hands over to no other member.
+fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
+    let cluster = &snapshot.view.cluster;
+    let Some(lease) = cluster.lease.as_ref().filter(|_| cluster.is_paused()) else { return Ok(()) };
+    let name = cluster.name_of(lease.holder).unwrap_or("the leader");
+    let heard = snapshot.heard(lease.holder).filter(|_| snapshot.is_connected(lease.holder));
+    if heard.is_some_and(|heard| heard.facts.postmaster_alive) {
+        return Ok(());
+    }
+    if heard.is_some() {
+        return Err(problem!(
+            "{name} leads, and its PostgreSQL was stopped in the pause: restart it, or stop its daemon, which gives \
+             the lease back, and repeat this"
+        ));
+    }
+    Err(problem!(
+        "{name} leads and is not heard, and its PostgreSQL may run on: the cluster is paused. Start its daemon, or \
+         make sure that PostgreSQL does not run there and order a failover with --leader-is-down {name}"
+    ))
+}
+
+fn refused(action: Action, because: &str) -> Problem {
+    problem!("{} is not possible: {because}", action.noun().to_lowercase())
+}
+
+fn other_members<'a>(snapshot: &Snapshot<'a>) -> Vec<&'a str> {
+    let leader = snapshot.view.cluster.leader();
+    let all = snapshot.view.cluster.members.values().filter(|member| !member.witness);
+    all.map(|member| member.name.as_str()).filter(|name| Some(*name) != leader).collect()
+}
+
+/// The reason why the arbiter would take none of these, if the leader stopped now; `None`: it would
+/// take one.
+fn why_none_may_lead(
+    snapshot: &Snapshot,
+    request: &FailoverRequest,
+    names: &[&str],
+) -> Option<Ineligible> {
+    let named = verdicts(snapshot, request).into_iter().filter(|(name, _)| names.contains(name));
+    let mut why = Ineligible::NotHeard;
+    for (_, verdict) in named {
+        match verdict {
+            Ok(_) => return None,
+            Err(reason) => why = reason,
+        }
+    }
+    Some(why)
+}
+
+/// What the arbiter would say of each member with data but the leader, if that stopped now.
+pub fn verdicts<'a>(
+    snapshot: &Snapshot<'a>,
+    request: &FailoverRequest,
+) -> Vec<(&'a str, Result<Kept, Ineligible>)> {
+    let cluster = &snapshot.view.cluster;
+    let heard = |id: &RaftId| snapshot.heard(*id).map(|heard| &*heard.facts);
+    let members = cluster.members.iter();
+    let all: Vec<Candidate> =
+        members.map(|(id, member)| Candidate { id: *id, member, fresh: heard(id) }).collect();
+    let leader = cluster.lease.as_ref().and_then(|lease| heard(&lease.holder));
+    let last = leader.map(|facts| facts.as_leader(0)).unwrap_or_default();
+    let timelines = last.timelines(cluster);
+    let election = Election::of_request((cluster, snapshot.dynamic), (&last, &timelines), request);
+    let others = other_members(snapshot);
+    let judged = all.iter().filter(|one| others.contains(&one.member.name.as_str()));
+    let verdict = |candidate: &Candidate<'a>| match snapshot.is_connected(candidate.id) {
+        true => eligible(&election, &all, candidate),
+        false => Err(Ineligible::NotHeard),
+    };
+    judged.map(|candidate| (candidate.member.name.as_str(), verdict(candidate))).collect()
+}

@@ -1,0 +1,84 @@
+//! The feature level of a cluster, which is the first version that can read its state, and the end of an upgrade
+//! (CON-22): from then on no member can go back to the version before.
+use serde_json::{Value, json};
+
+use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
+
+/// The answer once it is done.
+pub const FINAL: &str = "the upgrade is final: no member can go back to an earlier version";
+
+/// The part of `/members` that is about versions.
+pub fn body(snapshot: &Snapshot) -> Value {
+    let cluster = &snapshot.view.cluster;
+    let why = cluster.check_takes_keys().err();
+    json!({
+        "feature_level": cluster.feature_level(),
+        "final": cluster.has_keys(),
+        "sentence": match (cluster.has_keys(), why) {
+            (true, _) => FINAL.to_owned(),
+            (false, Some(why)) => format!("the upgrade is not finished: {why}"),
+            (false, None) => String::from(
+                "every member is upgraded, and can go back still: that ends by itself after ten minutes, or with \
+                 `surus ctl upgrade finalize`",
+            ),
+        },
+    })
+}
+
+/// Checks that an upgrade may be made final now.
+///
+/// # Errors
+/// The reason why not, in one sentence; 200 where there is nothing to do.
+pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
+    let cluster = &snapshot.view.cluster;
+    if cluster.has_keys() {
+        return Err(Answer::new(200, FINAL));
+    }
+    if !snapshot.fresh() {
+        return Err(Answer::new(503, "no quorum: no majority of the voters answers"));
+    }
+    cluster.check_takes_keys().map_err(|why| Answer::new(409, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::membership::node_key::NodeKey;
+    use crate::cluster::state::Member;
+    use crate::config::{Dynamic, load};
+    use crate::view::{LocalView, View};
+
+    /// What is said, and the code of the answer to an order, where the members run these versions.
+    fn told(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
+        let mut view = View { now: 9_000, own_id: 1, ..View::default() };
+        view.raft.quorum_at = 9_000;
+        for (id, version) in (1..).zip(versions) {
+            let (name, version) = (format!("n{id}"), version.to_owned());
+            view.cluster.members.insert(id, Member { name, version, key, ..Member::default() });
+        }
+        let (local, dynamic) = (LocalView::default(), Dynamic::default());
+        let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
+                    restapi: {listen: 127.0.0.1:8008}\n";
+        let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
+        let (view, local, dynamic, config) = (&view, &local, &dynamic, &config);
+        let snapshot = Snapshot { view, local, dynamic, config, now: 9_000 };
+        let body = body(&snapshot);
+        let code = may_end(&snapshot).map_or_else(|answer| answer.code, |()| 0);
+        (format!("{} {}", body["feature_level"], body["sentence"]), code)
+    }
+
+    /// Spec: CON-22.
+    #[test]
+    fn an_upgrade_is_final_when_every_member_has_it() {
+        let (said, code) = told(["0.2.0", "0.1.0"], None);
+        assert!(said.starts_with("\"0.1.0\"") && said.contains("n2 runs surus 0.1.0"), "{said}");
+        assert_eq!(code, 409);
+        let (said, code) = told(["0.2.0", "0.2.0"], None);
+        assert!(said.contains("`surus ctl upgrade finalize`"), "{said}");
+        assert_eq!(code, 0);
+        let (said, code) = told(["0.2.0", "0.2.0"], Some(NodeKey([7; 32])));
+        assert!(said.starts_with("\"0.2.0\"") && said.contains("final"), "{said}");
+        assert_eq!(code, 200);
+    }
+}

@@ -1,0 +1,100 @@
+//! Which user may change what over REST (`restapi.users`).
+use serde_json::{Map, Value};
+
+use crate::config::RestRole;
+use crate::patroni::Answer;
+
+/// The reads whose answer depends on who asks, by the first segment of the path. The interface checks the login of no
+/// other one, and clients send it with these alone.
+pub const READS_BY_LOGIN: [&str; 6] = ["config", "dcs", "doctor", "dump", "events", "snapshot"];
+
+/// True where a login changes the answer.
+pub fn depends_on_login(method: &str, segment: &str) -> bool {
+    method != "GET" || READS_BY_LOGIN.contains(&segment)
+}
+
+/// The role that a change needs, by method and first segment of the path; `None`: there is no such change.
+pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
+    Some(match (method, segment) {
+        ("PUT", "config") | ("POST", "check-config") | ("DELETE", "members") => RestRole::Admin,
+        ("POST" | "DELETE", "tokens") | ("PATCH", "members") => RestRole::Admin,
+        ("POST", "sigterm" | "failsafe" | "promote-cluster" | "rekey" | "upgrade") => {
+            RestRole::Admin
+        }
+        // Only `pause`, which `may_patch` sees to.
+        ("PATCH", "config") => RestRole::Operator,
+        ("POST", "reload" | "failover" | "leader-is-down") => RestRole::Operator,
+        ("POST", "arbiter") => RestRole::Operator,
+        ("POST" | "DELETE", "reinitialize" | "restart" | "switchover") => RestRole::Operator,
+        _ => return None,
+    })
+}
+
+/// Fails where a change needs more than the user's role.
+pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
+    let needed = needed(method, segment).unwrap_or(RestRole::Admin);
+    if role >= needed {
+        return Ok(());
+    }
+    let text =
+        format!("{method} /{segment} needs the role {}, yours is {}", word(needed), word(role));
+    Err(Answer::new(403, text))
+}
+
+/// Fails where an operator changes more of the configuration than the pause.
+pub fn may_patch(role: RestRole, patch: &Map<String, Value>) -> Result<(), Answer> {
+    match patch.keys().find(|key| *key != "pause") {
+        Some(key) if role < RestRole::Admin => {
+            let text = format!("changing `{key}` needs the role admin, yours is {}", word(role));
+            Err(Answer::new(403, text))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn word(role: RestRole) -> &'static str {
+    match role {
+        RestRole::Viewer => "viewer",
+        RestRole::Operator => "operator",
+        RestRole::Admin => "admin",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Spec: SEC-26.
+    #[test]
+    fn each_role_may_do_what_its_work_needs() {
+        let of_operators = "PATCH config, POST reload, POST restart, DELETE restart, \
+            POST switchover, DELETE switchover, POST failover, POST reinitialize, \
+            DELETE reinitialize, POST leader-is-down, POST arbiter";
+        let of_admins = "POST check-config, PUT config, POST tokens, DELETE tokens, PATCH members, DELETE members, \
+            POST promote-cluster, POST failsafe, POST rekey, POST upgrade, POST sigterm";
+        for (least, changes) in [(RestRole::Operator, of_operators), (RestRole::Admin, of_admins)] {
+            for change in changes.split(", ") {
+                let (method, path) = change.split_once(' ').expect("two words");
+                assert_eq!(needed(method, path), Some(least), "{change}");
+                for role in [RestRole::Viewer, RestRole::Operator, RestRole::Admin] {
+                    assert_eq!(may(role, method, path).is_ok(), role >= least, "{role:?} {change}");
+                }
+            }
+        }
+        let told = may(RestRole::Viewer, "POST", "restart").expect_err("a viewer").text;
+        assert_eq!(told, "POST /restart needs the role operator, yours is viewer");
+    }
+
+    #[test]
+    fn an_operator_pauses_and_changes_nothing_else() {
+        let patch = |value: Value| value.as_object().cloned().unwrap_or_default();
+        assert!(may_patch(RestRole::Operator, &patch(json!({"pause": true}))).is_ok());
+        let more = patch(json!({"pause": true, "postgresql": {"callbacks": {"on_stop": "sh"}}}));
+        assert!(
+            may_patch(RestRole::Operator, &more).is_err()
+                && may_patch(RestRole::Admin, &more).is_ok()
+        );
+    }
+}

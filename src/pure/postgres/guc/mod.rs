@@ -1,0 +1,9 @@
+//! Computes and checks PostgreSQL's configuration parameters (GUCs).
+pub mod entries;
+pub mod managed;
+pub mod recovery;
+pub mod recovery_target;
+pub mod session_options;
+pub mod settings;
+pub mod startup_checks;
+pub mod sync_standby_names;

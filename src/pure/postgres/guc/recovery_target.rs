@@ -1,0 +1,196 @@
+//! Recovery targets: the configured one, the position where recovery stopped, and whether they
+//! agree.
+use serde::{Deserialize, Serialize};
+
+use crate::postgres::wal::lsn::Lsn;
+use crate::problem::{Problem, problem};
+
+/// The parameters that name a target, in the order in which they are looked for.
+pub const PARAMETERS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
+
+/// The end of a restored cluster's recovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryEnd {
+    /// The timeline that it is on now.
+    pub timeline: u32,
+    /// Position at which the old timeline was left.
+    pub lsn: Lsn,
+    /// Commit time of the last transaction that was replayed; `None`: none was.
+    pub time: Option<String>,
+    /// The configured target, `recovery_target_time = 2026-11-22 …`; empty: none is.
+    pub asked: String,
+    /// PostgreSQL's words of the timeline history: `before 2026-11-22 …`, `at restore point "x"`.
+    pub reached: String,
+}
+
+impl RecoveryEnd {
+    /// Fails, with a sentence, when recovery did not stop at the configured target.
+    pub fn judge(&self) -> Result<(), Problem> {
+        let Some((name, value)) = self.asked.split_once(" = ") else { return Ok(()) };
+        if meets(name, value, &self.reached) {
+            return Ok(());
+        }
+        let reached = if self.reached.is_empty() { "no target" } else { self.reached.as_str() };
+        let at = self.time.as_ref().map_or(String::new(), |time| format!(", last commit {time}"));
+        Err(problem!(
+            "recovery stopped at {} of timeline {}{at} ({reached}), not at the {name} `{value}` that \
+             was asked for",
+            self.lsn,
+            self.timeline
+        ))
+    }
+}
+
+/// True when the reason is of the target's kind. It is the server's own text, so its kind shows
+/// which target ended the recovery.
+fn meets(name: &str, value: &str, reason: &str) -> bool {
+    let side = reason.strip_prefix("before ").or(reason.strip_prefix("after "));
+    let value = value.trim();
+    match name {
+        "recovery_target" => reason == "reached consistency",
+        "recovery_target_name" => reason == format!("at restore point \"{value}\""),
+        "recovery_target_xid" => side == Some(&format!("transaction {value}")),
+        "recovery_target_lsn" => side.is_some_and(|rest| rest.starts_with("LSN ")),
+        "recovery_target_time" => {
+            side.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+        }
+        _ => false,
+    }
+}
+
+/// Of a `0000000N.history` file, the last line: where the timeline before was left, and why.
+pub fn last_switch(history: &str) -> Option<(Lsn, String)> {
+    let is_row = |line: &&str| line.trim_start().starts_with(|c: char| c.is_ascii_digit());
+    let line = history.lines().rev().find(is_row)?;
+    let mut words = line.trim().splitn(3, ['\t', ' ']);
+    let (_, at, reason) = (words.next()?, words.next()?, words.next().unwrap_or_default());
+    Some((at.parse().ok()?, reason.trim().to_string()))
+}
+
+/// The timelines that restores to a time had left before recovery came to `end`, the oldest first: each with the time
+/// of the first commit that such a restore left out.
+pub fn left_by_restores(history: &str, end: Lsn) -> Vec<(u32, String)> {
+    let rows = history.lines().filter_map(|line| {
+        let mut words = line.trim().splitn(3, ['\t', ' ']);
+        let (timeline, at) = (words.next()?.parse().ok()?, words.next()?.parse::<Lsn>().ok()?);
+        let since = words.next()?.trim().strip_prefix("before ")?;
+        let is_time = since.starts_with(|c: char| c.is_ascii_digit());
+        (is_time && at < end).then(|| (timeline, since.to_owned()))
+    });
+    rows.collect()
+}
+
+/// The progress of a recovery, for operators.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryProgress {
+    /// Replayed so far; zero while the server does not answer.
+    pub lsn: Lsn,
+    /// Commit time of the last replayed transaction; `None` while the server does not answer.
+    pub time: Option<String>,
+    /// Title of the startup process, `recovering 000000010000000000000003`; empty: unknown.
+    pub doing: String,
+    /// Replay is paused.
+    pub paused: bool,
+    /// The operator's next step, where recovery waits for one; else empty.
+    pub hint: String,
+}
+
+impl RecoveryProgress {
+    /// In one sentence's half.
+    pub fn text(&self) -> String {
+        let mut text = String::from("recovery");
+        if !self.doing.is_empty() {
+            text = format!("{text}: {}", self.doing);
+        }
+        if self.lsn > Lsn(0) {
+            text.push_str(&format!(", at {}", self.lsn));
+        }
+        if let Some(time) = &self.time {
+            text.push_str(&format!(", last commit {time}"));
+        }
+        if !self.hint.is_empty() {
+            text.push_str(&format!("; {}", self.hint));
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end(asked: &str, reached: &str) -> RecoveryEnd {
+        RecoveryEnd {
+            timeline: 2,
+            asked: asked.into(),
+            reached: reached.into(),
+            ..Default::default()
+        }
+    }
+
+    /// Spec: B-26, EX-25.
+    #[test]
+    fn each_target_is_met_by_its_own_reason_only() {
+        let reasons = [
+            ("recovery_target = immediate", "reached consistency"),
+            ("recovery_target_name = here", "at restore point \"here\""),
+            ("recovery_target_xid = 733", "after transaction 733"),
+            ("recovery_target_lsn = 0/3000000", "before LSN 0/3000000"),
+            ("recovery_target_time = 2026-11-22", "before 2026-11-22 10:00:00.1+00"),
+        ];
+        for (asked, _) in reasons {
+            for (other, reached) in reasons {
+                assert_eq!(
+                    end(asked, reached).judge().is_ok(),
+                    asked == other,
+                    "{asked}: {reached}"
+                );
+            }
+            let missed = end(asked, "no recovery target specified").judge().expect_err("missed");
+            assert!(missed.says("asked for"), "{missed}");
+        }
+        assert_eq!(end("", "no recovery target specified").judge(), Ok(()));
+        assert!(end("recovery_target_name = here", "at restore point \"there\"").judge().is_err());
+        assert!(end("recovery_target_xid = 733", "after transaction 7331").judge().is_err());
+    }
+
+    #[test]
+    fn the_last_line_of_a_history_tells_where_and_why() {
+        let text = "1\t0/3000148\tno recovery target specified\n\n\
+            2\t0/5000A8\tbefore 2026-11-22 10:00:00.123+00\n\n";
+        let found = last_switch(text).expect("a switch");
+        assert_eq!(found, (Lsn(0x50_00A8), "before 2026-11-22 10:00:00.123+00".into()));
+        assert_eq!(last_switch("# nothing\n"), None);
+    }
+
+    #[test]
+    fn an_earlier_restore_shows_in_the_history() {
+        let text = "1\t0/3002108\tbefore 2026-11-22 10:00:01+00\n\n2\t0/4000000\tbefore transaction 9\n\
+            3\t0/5000000\tno recovery target specified\n4\t0/6000000\tbefore 2026-11-22 12:00:00+00\n";
+        let found = left_by_restores(text, Lsn(0x600_0000));
+        assert_eq!(found, [(1, String::from("2026-11-22 10:00:01+00"))], "the last one is our own");
+        assert_eq!(left_by_restores(text, Lsn(0x300_2108)), [], "it ended before that one");
+    }
+
+    /// It may take hours, and wait for a file that never comes.
+    #[test]
+    fn progress_is_told_as_far_as_it_is_known() {
+        assert_eq!(RecoveryProgress::default().text(), "recovery");
+        let progress = RecoveryProgress {
+            lsn: Lsn(0x300_0028),
+            time: Some("2026-11-22 10:00:00+00".into()),
+            doing: "waiting for 000000010000000000000003".into(),
+            paused: false,
+            hint: "is it in the archive?".into(),
+        };
+        let wanted = "recovery: waiting for 000000010000000000000003, at 0/3000028, last commit \
+                      2026-11-22 10:00:00+00; is it in the archive?";
+        assert_eq!(progress.text(), wanted);
+    }
+}

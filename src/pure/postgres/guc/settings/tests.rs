@@ -1,0 +1,239 @@
+//! Tests of the server's parameters and of postgresql.conf.
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::*;
+use crate::postgres::format::controldata;
+use crate::postgres::guc::recovery::setting_in;
+
+fn settings(parameters: Value) -> PostgresSettings {
+    let parameters = parameters.as_object().cloned().expect("a map");
+    PostgresSettings { parameters, ..PostgresSettings::default() }
+}
+
+fn render(given: Value, change: impl Fn(&mut Server)) -> Rendered {
+    render_known(given, None, change)
+}
+
+fn render_known(
+    parameters_given: Value,
+    known: Option<&BTreeSet<String>>,
+    change: impl Fn(&mut Server),
+) -> Rendered {
+    let settings = settings(parameters_given);
+    // Through the parser of pg_controldata: the two must agree on the names.
+    let control =
+        controldata::parse(controldata::tests::SAMPLE).expect("the sample is whole").settings;
+    let mut server = Server {
+        scope: "batman",
+        listen_addresses: "127.0.0.1",
+        port: 5433,
+        config_dir: "/data",
+        version: Version(150_018),
+        settings: &settings,
+        control: &control,
+        standby: false,
+        synchronous_standby_names: None,
+        decodes: false,
+        known,
+    };
+    change(&mut server);
+    parameters(&server)
+}
+
+/// An invalid parameter that was there before kept operators from changing any other.
+#[test]
+fn only_what_changes_is_vetted_and_only_what_postgresql_reads_as_written() {
+    let given = json!({"old_one": 1, "work_mem": "8MB", "wal_keep_segments": 8,
+        "wal_level": "hot_standby", "new_one": true});
+    let before = json!({"old_one": "1", "work_mem": "4MB"});
+    let names = |before: Option<&Value>| -> Vec<String> {
+        to_vet(given.as_object().expect("a map"), before).into_keys().collect()
+    };
+    assert_eq!(names(Some(&before)), ["new_one", "work_mem"]);
+    assert_eq!(names(None), ["new_one", "old_one", "work_mem"]);
+}
+
+#[test]
+fn the_node_decides_address_port_and_name() {
+    let given = json!({"Port": 1, "cluster_name": "x", "listen_addresses": "*"});
+    let found = render(given, |_| ()).parameters;
+    assert_eq!(found["port"], "5433");
+    assert_eq!(found["cluster_name"], "batman");
+    assert_eq!(found["listen_addresses"], "127.0.0.1");
+    assert!(!found.contains_key("Port"));
+    assert_eq!(found["hba_file"], "/data/pg_hba.conf");
+}
+
+#[test]
+fn the_users_hba_file_and_lists_and_flags_are_kept() {
+    let given = json!({"hba_file": "/x/hba", "shared_preload_libraries": ["a", "b"], "fsync": true,
+        "app.x": 1.5});
+    let found = render(given, |_| ());
+    assert_eq!(found.parameters["hba_file"], "/x/hba");
+    assert_eq!(found.parameters["shared_preload_libraries"], "a, b");
+    assert_eq!(found.parameters["fsync"], "on");
+    assert_eq!(found.parameters["app.x"], "1.5");
+    assert!(found.warnings.is_empty());
+}
+
+/// With `archive_command: true` PostgreSQL ran a program `on`, and kept all of its WAL until the disk was full.
+#[test]
+fn a_command_may_be_true_or_false() {
+    let found = render(json!({"archive_mode": true, "Archive_Command": true}), |_| ());
+    assert_eq!(found.parameters["archive_mode"], "on");
+    assert_eq!(found.parameters["Archive_Command"], "true");
+}
+
+/// Spec: PR-2.
+#[test]
+fn a_standby_is_raised_to_the_control_file_and_a_primary_is_not() {
+    let lowered = json!({"max_connections": 77, "max_prepared_transactions": 3});
+    let standby = render(lowered.clone(), |server| server.standby = true);
+    assert_eq!(standby.parameters["max_connections"], "100");
+    assert_eq!(standby.parameters["max_prepared_transactions"], "7");
+    let raised = |name: &str, from: &str, to: &str| (name.into(), from.into(), to.into());
+    assert_eq!(
+        standby.raised,
+        [raised("max_connections", "77", "100"), raised("max_prepared_transactions", "3", "7")]
+    );
+    assert_eq!(render(lowered, |_| ()).parameters["max_connections"], "77");
+}
+
+#[test]
+fn synchronous_names_of_surus_beat_the_users() {
+    let given = json!({"synchronous_standby_names": "mine"});
+    let ours = render(given.clone(), |server| server.synchronous_standby_names = Some(""));
+    assert_eq!(ours.parameters["synchronous_standby_names"], "");
+    let users = render(given, |_| ());
+    assert_eq!(users.parameters["synchronous_standby_names"], "mine");
+}
+
+/// Spec: PR-4.
+#[test]
+fn what_postgresql_cannot_read_is_left_out_with_a_sentence() {
+    let known = BTreeSet::from(["work_mem".to_string(), "DateStyle".to_string()]);
+    let given = json!({"work_mem": "1MB", "datestyle": "iso", "wrok_mem": 1, "a\nb": 1, "x": {}});
+    let found = render_known(given, Some(&known), |_| ());
+    assert!(found.parameters.contains_key("work_mem"));
+    assert!(found.parameters.contains_key("datestyle"));
+    assert_eq!(found.warnings.len(), 3, "{:?}", found.warnings);
+    let unlisted = render(json!({"a\nb": 1, "": 1, "wrok_mem": 1}), |_| ());
+    assert_eq!(unlisted.warnings.len(), 2, "{:?}", unlisted.warnings);
+}
+
+#[test]
+fn the_command_line_carries_what_alter_system_must_not_win() {
+    let arguments = command_line(&render(json!({"work_mem": "1MB"}), |_| ()).parameters);
+    assert!(arguments.contains(&"--max_connections=100".to_string()));
+    assert!(arguments.contains(&"--cluster_name=batman".to_string()));
+    assert!(arguments.iter().all(|a| !a.contains("wal_keep") && !a.contains("work_mem")));
+    assert_eq!(arguments.len(), 13);
+}
+
+/// Spec: PR-6.
+#[test]
+fn the_file_begins_with_the_include_and_ends_with_recovery() {
+    let parameters = Parameters::from([
+        ("archive_command".to_string(), "cp '%p' C:\\x".to_string()),
+        ("restore_command".to_string(), "old".to_string()),
+    ]);
+    let recovery = Parameters::from([("restore_command".to_string(), "new".to_string())]);
+    let text = conf_text("postgresql.base.conf", &parameters, &recovery);
+    let lines: Vec<_> = text.lines().filter(|l| !l.starts_with('#') && !l.is_empty()).collect();
+    let expected = [
+        "include 'postgresql.base.conf'",
+        "archive_command = 'cp ''%p'' C:\\\\x'",
+        "restore_command = 'new'",
+    ];
+    assert_eq!(lines, expected);
+    let is_parted = |text: &str| text.contains("\n# recovery\n");
+    assert!(is_parted(&text) && !is_parted(&conf_text("x", &parameters, &Parameters::new())));
+    assert_eq!(with_default("port = 1\n", "port", "5"), "port = '5'\nport = 1\n");
+}
+
+proptest! {
+    #[test]
+    fn any_value_stays_on_its_line_and_is_read_back(value in "(\\PC|[\n\r\\\\']){0,20}") {
+        let text = quoted(&value);
+        prop_assert!(!text.contains(['\n', '\r']));
+        prop_assert_eq!(setting_in(&format!("name = {text}"), "name"), Some(value));
+    }
+}
+
+/// Spec: SL-23.
+#[test]
+fn logical_slots_bring_the_settings_that_they_need() {
+    let value = |decodes: bool, standby: bool, name: &str| {
+        let rendered = render(json!({"wal_level": "replica"}), |server| {
+            (server.decodes, server.standby) = (decodes, standby);
+        });
+        rendered.parameters.get(name).cloned().unwrap_or_default()
+    };
+    assert_eq!(value(false, true, "wal_level"), "replica");
+    assert_eq!(value(true, false, "wal_level"), "logical");
+    assert_eq!(value(true, false, "hot_standby_feedback"), "");
+    assert_eq!(value(true, true, "hot_standby_feedback"), "on");
+}
+
+/// Complaints are read in English: one that follows `lc_messages` is in the operator's language, and a
+/// wrong value passed the check.
+#[test]
+fn settings_that_change_complaints_are_read_last() {
+    let all = ["lc_messages", "log_min_messages", "work_mem"].map(|name| (name.into(), "x".into()));
+    let text = conf_settings(&Parameters::from(all));
+    assert!(text.starts_with("work_mem = "), "{text}");
+}
+
+/// A standby does not start with less than its primary had.
+#[test]
+fn arguments_are_raised_to_what_the_control_file_demands() {
+    let given = ["--max_connections=40", "--max_wal_senders=10", "--port=5"].map(String::from);
+    let control = [("max_connections", "100"), ("max_wal_senders", "10")]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    assert_eq!(raised_arguments(&given, &control.into()), ["--max_connections=100"]);
+}
+
+/// They would start another cluster than the one that is managed.
+#[test]
+fn no_setting_leads_postgresql_to_other_files() {
+    let found = render(json!({"data_directory": "/x", "Config_File": "/y", "x": null}), |_| ());
+    let names = ["data_directory", "Config_File", "x"];
+    assert!(names.iter().all(|name| !found.parameters.contains_key(*name)));
+    assert_eq!(found.warnings.len(), 2, "{:?}", found.warnings);
+}
+
+/// From 17 on PostgreSQL itself copies the slots.
+#[test]
+fn slots_are_synchronised_by_the_versions_that_can() {
+    let is_set = |decodes, version| {
+        let change = |server: &mut Server| {
+            (server.decodes, server.version) = (decodes, Version(version));
+        };
+        render(json!({}), change).parameters.contains_key("sync_replication_slots")
+    };
+    assert!(is_set(true, 170_000) && !is_set(true, 160_009) && !is_set(false, 170_000));
+}
+
+#[test]
+fn directories_are_read_from_a_list_as_postgresql_reads_it() {
+    let found: Vec<_> = directories("/run/one, \"/run/my sockets\",@abstract, relative,").collect();
+    assert_eq!(found, [Path::new("/run/one"), Path::new("/run/my sockets")]);
+}
+
+/// Whatever the operator has lowered meanwhile, a standby starts. pg_controldata has other names for two of them.
+#[test]
+fn each_limit_that_a_standby_needs_is_raised() {
+    for (shown, name) in [
+        ("max_connections", "max_connections"),
+        ("max_worker_processes", "max_worker_processes"),
+        ("max_wal_senders", "max_wal_senders"),
+        ("max_prepared_xacts", "max_prepared_transactions"),
+        ("max_locks_per_xact", "max_locks_per_transaction"),
+    ] {
+        let text = format!("{}{shown} setting: 900\n", controldata::tests::SAMPLE);
+        let control = controldata::parse(&text).expect("the sample is whole").settings;
+        let raised = raised_arguments(&[format!("--{name}=8")], &control);
+        assert_eq!(raised, [format!("--{name}=900")]);
+    }
+}

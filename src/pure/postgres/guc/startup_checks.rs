@@ -1,0 +1,74 @@
+//! Settings that PostgreSQL reads without a complaint and does not start with: only a start holds them against each
+//! other, and against the data.
+//!
+//! Source: what a postmaster checks before it opens its data (postmaster.c), and with the control file (xlog.c).
+use serde_json::Value;
+
+use super::settings::Parameters;
+use crate::config::value::scalar::parse_int;
+
+const MIB: u64 = 1 << 20;
+/// Sizes of WAL of which a start demands two files.
+const WAL_SIZES: [&str; 2] = ["min_wal_size", "max_wal_size"];
+const FOR_SUPERUSERS: &str = "superuser_reserved_connections";
+/// Its value unless another is given.
+const FOR_SUPERUSERS_DEFAULT: i64 = 3;
+/// PostgreSQL has it from 16 on.
+const FOR_OTHERS: &str = "reserved_connections";
+
+/// The settings among these that would keep PostgreSQL from starting, each with the reason. `segment_bytes`: size of a
+/// WAL file of the data; 0: it is not known.
+pub fn unfit_for_a_start(all: &Parameters, segment_bytes: u64) -> Vec<(&'static str, String)> {
+    let least_mb = i64::try_from(2 * (segment_bytes / MIB)).unwrap_or(0);
+    let sizes = WAL_SIZES.into_iter().filter_map(|name| {
+        let size_mb = number(all, name, Some("MB"))?;
+        let why = || format!("{size_mb}MB is less than two files of WAL have here, {least_mb}MB");
+        (size_mb < least_mb).then(|| (name, why()))
+    });
+    sizes.chain(reserved(all)).collect()
+}
+
+/// The setting by which no connection is left that any account may have.
+fn reserved(all: &Parameters) -> Option<(&'static str, String)> {
+    let max = number(all, "max_connections", None)?;
+    let for_superusers = number(all, FOR_SUPERUSERS, None).unwrap_or(FOR_SUPERUSERS_DEFAULT);
+    let reserved = for_superusers.saturating_add(number(all, FOR_OTHERS, None).unwrap_or(0));
+    let name = if for_superusers >= max { FOR_SUPERUSERS } else { FOR_OTHERS };
+    let why = || format!("{reserved} connections are reserved, and max_connections is {max}");
+    (reserved >= max).then(|| (name, why()))
+}
+
+/// The number that a setting is given, in this unit where it has one; names count in any case.
+fn number(all: &Parameters, wanted: &str, unit: Option<&str>) -> Option<i64> {
+    let (_, text) = all.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
+    parse_int(&Value::from(text.as_str()), unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unfit(settings: &[(&str, &str)], segment_mb: u64) -> Vec<&'static str> {
+        let all = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let found = unfit_for_a_start(&all.collect(), segment_mb * MIB);
+        found.into_iter().map(|(name, _)| name).collect()
+    }
+
+    #[test]
+    fn two_files_of_wal_are_the_least() {
+        assert_eq!(unfit(&[("min_wal_size", "16MB"), ("Max_WAL_Size", "31")], 16), WAL_SIZES);
+        assert_eq!(unfit(&[("min_wal_size", "32MB"), ("max_wal_size", "1GB")], 16), [""; 0]);
+        assert_eq!(unfit(&[("min_wal_size", "80MB")], 64), ["min_wal_size"]);
+        assert_eq!(unfit(&[("min_wal_size", "2MB")], 1), [""; 0]);
+        assert_eq!(unfit(&[("min_wal_size", "2MB")], 0), [""; 0], "the size is not known");
+    }
+
+    #[test]
+    fn a_connection_is_left_that_is_not_reserved() {
+        let max = ("max_connections", "30");
+        assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "30")], 16), [FOR_SUPERUSERS]);
+        assert_eq!(unfit(&[max, (FOR_SUPERUSERS, "29")], 16), [""; 0]);
+        assert_eq!(unfit(&[max, (FOR_OTHERS, "27")], 16), [FOR_OTHERS], "3 are the superusers'");
+        assert_eq!(unfit(&[(FOR_SUPERUSERS, "200")], 16), [""; 0], "of how many is not known");
+    }
+}

@@ -1,0 +1,255 @@
+//! Do these rules of pg_hba.conf refuse a login, whatever its password?
+//!
+//! The first rule that fits decides, and a login that none fits is refused. Where the rule alone does
+//! not tell whether it fits (host names, groups, patterns, other files, TLS), both are possible, and
+//! refused is only what is refused either way.
+//! Source: the manual, "The pg_hba.conf File".
+use core::net::IpAddr;
+
+use super::rule::{covers, method_and_options};
+use super::{Word, fields, lists, quoted, unreadable};
+
+/// A login as the server sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Login<'a> {
+    /// The way by which it comes.
+    pub way: Way,
+    /// Name of the database; `None`: it is for physical replication, which has none.
+    pub database: Option<&'a str>,
+    /// Name of the role.
+    pub user: &'a str,
+}
+
+/// The way by which a login comes to the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// The server's Unix socket.
+    Socket,
+    /// TCP from this address.
+    Address(IpAddr),
+    /// TCP from an address that is not known.
+    Elsewhere,
+}
+
+impl Way {
+    /// TCP from this host, of which a name does not tell the address.
+    pub fn from_host(host: &str) -> Way {
+        match host.parse::<IpAddr>() {
+            // The kernel connects to all of 127.0.0.0/8 from here.
+            Ok(IpAddr::V4(ip)) if ip.is_loopback() => Way::Address(IpAddr::from([127, 0, 0, 1])),
+            Ok(ip) => Way::Address(ip),
+            Err(_) => Way::Elsewhere,
+        }
+    }
+}
+
+impl Login<'_> {
+    /// A rule that lets this login in with that method.
+    pub fn rule(&self, method: &str) -> String {
+        let database = if self.database.is_some() { "all" } else { "replication" };
+        let user = quoted(self.user);
+        match self.way {
+            Way::Socket => format!("local {database} {user} {method}"),
+            Way::Address(ip) => {
+                let bits = if ip.is_ipv4() { 32 } else { 128 };
+                format!("host {database} {user} {ip}/{bits} {method}")
+            }
+            Way::Elsewhere => format!("host {database} {user} samenet {method}"),
+        }
+    }
+}
+
+/// Whether something fits, the best last: a rule fits as well as its worst part, a list as its best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    No,
+    Maybe,
+    Yes,
+}
+
+/// The reason for which these rules refuse a login; `None`: they may let it in, or PostgreSQL cannot
+/// read them.
+pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
+    if !unreadable(rules).is_empty() {
+        return None;
+    }
+    let text = rules.join("\n").replace("\\\n", "");
+    for line in text.split(['\n', '\r']) {
+        let fields = fields(line);
+        let Some(kind) = fields.first() else { continue };
+        if kind.starts_with("include") {
+            return None;
+        }
+        let (method, _) = method_and_options(&fields)?;
+        match (fit(kind, &lists(line), login), method == "reject") {
+            (Fit::No, _) | (Fit::Maybe, true) => {}
+            (Fit::Yes, true) => return Some(format!("`{}` refuses it", line.trim())),
+            (Fit::Maybe | Fit::Yes, false) => return None,
+        }
+    }
+    Some(String::from("no line fits"))
+}
+
+fn fit(kind: &str, rule: &[Vec<Word>], login: &Login) -> Fit {
+    let [_, databases, users, address @ ..] = rule else { return Fit::No };
+    let database = databases.iter().map(|word| database(word, login)).max();
+    let user = users.iter().map(|word| user(word, login)).max();
+    let parts = [Some(connection(kind, address, login.way)), database, user];
+    parts.into_iter().flatten().min().unwrap_or(Fit::No)
+}
+
+fn connection(kind: &str, address: &[Vec<Word>], way: Way) -> Fit {
+    match (kind, way) {
+        ("local", Way::Socket) => Fit::Yes,
+        ("local", _) | (_, Way::Socket) => Fit::No,
+        ("host", way) => network(address, way),
+        // Only for connections with TLS or GSS encryption, or without.
+        (_, way) => network(address, way).min(Fit::Maybe),
+    }
+}
+
+fn network(address: &[Vec<Word>], way: Way) -> Fit {
+    let word = |at: usize| address.get(at).and_then(|list| list.first());
+    let mask = word(1).map_or("", |mask| mask.text.as_str());
+    match (word(0), way) {
+        (Some(first), _) if keyword(first) == "all" => Fit::Yes,
+        (Some(first), Way::Address(client)) => {
+            covers(&first.text, mask, client).map_or(Fit::Maybe, certain)
+        }
+        _ => Fit::Maybe,
+    }
+}
+
+fn database(word: &Word, login: &Login) -> Fit {
+    match (keyword(word), login.database) {
+        _ if is_open(word) => Fit::Maybe,
+        ("replication", database) => certain(database.is_none()),
+        // `all` is no replication.
+        (_, None) => Fit::No,
+        ("all", _) => Fit::Yes,
+        ("sameuser", Some(database)) => certain(database == login.user),
+        ("samegroup" | "samerole", _) => Fit::Maybe,
+        (_, Some(database)) => certain(word.text == database),
+    }
+}
+
+fn user(word: &Word, login: &Login) -> Fit {
+    match keyword(word) {
+        _ if is_open(word) => Fit::Maybe,
+        "all" => Fit::Yes,
+        _ => certain(word.text == login.user),
+    }
+}
+
+/// The word, where it is not between quotes and may have a meaning.
+fn keyword(word: &Word) -> &str {
+    if word.is_quoted { "" } else { &word.text }
+}
+
+/// True for a pattern, a file of names and a group: what they fit stands elsewhere.
+fn is_open(word: &Word) -> bool {
+    word.text.starts_with('/') || keyword(word).starts_with(['@', '+'])
+}
+
+fn certain(fits: bool) -> Fit {
+    if fits { Fit::Yes } else { Fit::No }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(rules: &str, way: Way, database: Option<&str>) -> bool {
+        let rules: Vec<String> = rules.split('|').map(str::to_owned).collect();
+        refusal(&rules, &Login { way, database, user: "boss" }).is_some()
+    }
+
+    /// Those of Patroni's own examples, of Debian and of Spilo.
+    #[test]
+    fn usual_rules_let_surus_in() {
+        let local = Way::from_host("127.0.0.2");
+        for rules in [
+            "host replication boss 127.0.0.1/32 md5|host all all 0.0.0.0/0 md5",
+            "local all all peer|host all all 127.0.0.1/32 scram-sha-256|host all all ::1/128 md5|\
+             local replication all peer|host replication all 127.0.0.1/32 scram-sha-256",
+            "local all all trust|hostssl all +zalandos 127.0.0.1/32 pam|host all all 127.0.0.1/32 md5|\
+             hostssl replication boss all md5|hostnossl all all all reject|hostssl all all all md5",
+            "local all all trust|host all,replication all samenet md5|host all all localhost md5",
+        ] {
+            for way in [local, Way::Elsewhere] {
+                assert!(!refused(rules, way, Some("postgres")), "{way:?}: {rules}");
+                assert!(!refused(rules, way, None), "replication, {way:?}: {rules}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_first_rule_that_fits_decides() {
+        let at = Way::from_host;
+        for (rules, way, is_refused) in [
+            ("host all all 10.0.0.0/8 md5", at("10.9.9.9"), false),
+            ("host all all 10.0.0.0/8 md5", at("11.0.0.1"), true),
+            ("host all all 10.0.0.0 255.0.0.0 md5", at("10.9.9.9"), false),
+            ("host all all 10.0.0.0 255.0.0.0 md5", at("11.0.0.1"), true),
+            ("host all all ::/0 md5", at("10.0.0.1"), true),
+            ("host all all ::/0 md5", at("fd00::1"), false),
+            ("host all all fd00::/64 md5", at("fd00:0:0:1::1"), true),
+            ("host all all 10.0.0.1/32 reject|host all all all md5", at("10.0.0.1"), true),
+            ("host all all 10.0.0.1/32 reject|host all all all md5", at("10.0.0.2"), false),
+            ("host all all db1 reject|host all all all md5", at("10.0.0.1"), false),
+            ("host all all db1 reject", at("10.0.0.1"), true),
+            ("hostssl all all all reject|host all all all md5", at("10.0.0.1"), false),
+            ("local all all trust", at("127.0.0.1"), true),
+            ("host all all all trust", Way::Socket, true),
+            ("local all all peer", Way::Socket, false),
+            ("local all all reject|local all all trust", Way::Socket, true),
+            ("include more.conf|local all all reject", Way::Socket, false),
+            ("hots all all all md5", Way::Socket, false),
+            ("# nothing|", Way::Socket, true),
+            ("local all \\|all reject|local all all trust", Way::Socket, true),
+        ] {
+            let rules = &rules.replace("\\|", "\\\n");
+            assert_eq!(refused(rules, way, Some("postgres")), is_refused, "{way:?}: {rules}");
+        }
+    }
+
+    #[test]
+    fn names_and_keywords_are_told_apart() {
+        for (names, login, replication) in [
+            ("all all", false, true),
+            ("replication all", true, false),
+            ("app,postgres boss", false, true),
+            ("postgres other,boss", false, true),
+            ("app boss", true, true),
+            ("postgres other", true, true),
+            ("\"all\" boss", true, true),
+            ("\"replication\" boss", true, true),
+            ("postgres \"all\"", true, true),
+            ("sameuser all", true, true),
+            ("samerole all", false, true),
+            ("@names all", false, false),
+            ("/^post all", false, false),
+            ("all,replication +admins", false, false),
+        ] {
+            let rule = format!("host {names} all md5");
+            assert_eq!(refused(&rule, Way::Elsewhere, Some("postgres")), login, "{rule}");
+            assert_eq!(refused(&rule, Way::Elsewhere, None), replication, "{rule}");
+        }
+    }
+
+    /// The advice helps: the rule that is to be added lets the login in.
+    #[test]
+    fn the_rule_that_is_named_lets_it_in() {
+        let ways = ["10.0.0.1", "fd00::1", "db1"].map(Way::from_host);
+        for way in ways.into_iter().chain([Way::Socket]) {
+            for database in [None, Some("postgres")] {
+                let login = Login { way, database, user: "a \"b\"" };
+                let closed =
+                    [String::from("local all all reject"), "host all all all reject".into()];
+                assert!(refusal(&closed, &login).is_some());
+                let rules = [login.rule("scram-sha-256"), closed[0].clone(), closed[1].clone()];
+                assert_eq!(refusal(&rules, &login), None, "{rules:?}");
+            }
+        }
+    }
+}
