@@ -20,59 +20,18 @@
 //! ```
 //!
 //! Absent on purpose: threads, real time, real randomness. The same seed gives the same run.
-mod basis;
 pub mod check;
 pub mod cli;
-pub mod client;
-mod clustered;
-pub mod commits;
-pub mod consensus;
-pub mod consumer;
-pub mod context;
-pub mod corpus;
-pub mod coverage;
-pub mod daemon;
-pub mod data_directory;
-pub mod disk;
-mod dispatch;
-mod drawn;
-pub mod event;
-mod facts;
+pub mod driver;
+pub mod engine;
 pub mod fault;
-pub mod flows;
-mod foreign;
 pub mod fuzz;
-pub mod guard;
-pub mod host;
 pub mod inject;
-pub mod link;
-mod logical_slots;
-#[cfg(test)]
-mod made_up;
-pub mod network;
-mod observer;
+pub mod model;
 pub mod operations;
 pub mod plan;
 pub mod postgres;
-mod postmaster;
-mod power_loss;
-mod queue;
-pub mod remote_site;
-mod replication;
-mod rest;
-pub mod rng;
-pub mod run;
-pub mod scenario;
-pub mod seeds;
-pub mod settings;
-pub mod shrink;
-mod situation;
-pub mod slots;
-pub mod start;
-mod upkeep;
-mod varied;
-pub mod wal;
-pub mod walked;
-pub mod watchdog;
+pub mod runner;
+#[cfg(test)]
+mod testing;
 pub mod what_if;
-pub mod world;

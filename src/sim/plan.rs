@@ -1,10 +1,16 @@
 //! The plan of a run: the cluster's size and settings, the quality of its links, and the faults to come.
+pub mod config_changes;
+pub(crate) mod correlated;
+pub(crate) mod mutate;
+pub(crate) mod random;
+pub mod scenario;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::engine::rng::Rng;
 use super::fault::Fault;
-use super::link::{FAIR, LinkProfile};
-use super::rng::Rng;
+use super::model::link::{FAIR, LinkProfile};
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::flow::any::Creation;

@@ -1,10 +1,19 @@
 //! PostgreSQL as a struct: a data directory with its WAL, and perhaps a postmaster.
+pub mod commits;
+pub mod data_directory;
+pub(crate) mod foreign_data;
+pub(crate) mod logical_slots;
+pub(crate) mod postmaster;
+pub(crate) mod replication;
+pub mod slots;
+pub mod wal;
+
 use std::collections::{BTreeMap, VecDeque};
 
-use super::data_directory::{Cluster, Data};
-use super::wal::Record;
+use data_directory::{Cluster, Data};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
+use wal::Record;
 
 /// One standby as its primary knows it.
 #[derive(Clone, Debug)]

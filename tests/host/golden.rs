@@ -14,7 +14,7 @@ use surus::host::storage::raft_log::SledLog;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
-use surus::sim::scenario::Scenario;
+use surus::sim::plan::scenario::Scenario;
 use tempfile::TempDir;
 
 use crate::peers::{hello, node_with};

@@ -1,10 +1,10 @@
 //! Invariants of the simulator that no story breaks: each tells what a fault of the code would do.
 use surus::pure::operation::{Operation, StopMode};
 use surus::pure::postgres::wal::lsn::Lsn;
-use surus::sim::check::{hand_over, next_leader};
+use surus::sim::check::safety::{leader_completeness, switchover};
+use surus::sim::engine::world::World;
 use surus::sim::fault::Fault;
-use surus::sim::settings::{Mode, Settings};
-use surus::sim::world::World;
+use surus::sim::plan::config_changes::{Mode, Settings};
 
 use super::scenarios::{run_until, step, story};
 
@@ -21,10 +21,10 @@ fn a_synchronous_standby_that_lacks_a_commit_is_told() {
     let mut world = story(Fault::Patch(Settings { synchronous_mode, ..Settings::default() }));
     run_until(&mut world, 25_000);
     let leader = world.leader().expect("a node leads after 25 seconds");
-    assert_eq!(next_leader::acknowledged(&world, leader), None);
+    assert_eq!(leader_completeness::acknowledged(&world, leader), None);
     let last = world.client.commits.last().expect("there are some").index;
     cut_others(&mut world, leader, last);
-    assert!(next_leader::acknowledged(&world, leader).is_some(), "{}", world.standing());
+    assert!(leader_completeness::acknowledged(&world, leader).is_some(), "{}", world.standing());
 }
 
 /// The node whose switchover is in this state.
@@ -53,7 +53,7 @@ fn switchover(state: &str) -> (World, usize) {
 fn a_leader_that_lets_writers_wait_is_told() {
     let (world, at) = switchover("awaiting");
     let wait = Operation::AwaitReceived { member: None, timeline: 1, lsn: Lsn(0) };
-    let is_told = |polls| hand_over::polled(&world, at, (&wait, polls)).is_some();
+    let is_told = |polls| switchover::polled(&world, at, (&wait, polls)).is_some();
     assert_eq!([50, 100].map(is_told), [false, true]);
 }
 
@@ -62,7 +62,7 @@ fn a_leader_that_lets_writers_wait_is_told() {
 fn a_leader_that_stops_for_a_member_that_is_behind_is_told() {
     let (mut world, at) = switchover("stopping");
     let stop = Operation::StopPostgres { mode: StopMode::Fast };
-    assert_eq!(hand_over::polled(&world, at, (&stop, 1)), None);
+    assert_eq!(switchover::polled(&world, at, (&stop, 1)), None);
     cut_others(&mut world, at, 1);
-    assert!(hand_over::polled(&world, at, (&stop, 1)).is_some(), "{}", world.standing());
+    assert!(switchover::polled(&world, at, (&stop, 1)).is_some(), "{}", world.standing());
 }

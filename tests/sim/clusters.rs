@@ -4,8 +4,8 @@
 //! the last events, and names the command that repeats it.
 use surus::sim::cli::stories;
 use surus::sim::plan::{Plan, Wanted};
-use surus::sim::run::{Failure, Summary, run};
-use surus::sim::seeds;
+use surus::sim::runner::run::{Failure, Summary, run};
+use surus::sim::runner::seeds;
 
 /// Seeds of one run of the tests (every fifth twice); more with `SURUS_SEEDS`.
 const SEEDS: std::ops::Range<u64> = 0..60;

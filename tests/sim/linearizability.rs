@@ -12,11 +12,11 @@ use serde_json::json;
 use surus::pure::cluster::state::command::{Command, Outcome};
 use surus::pure::consensus::io::Input;
 use surus::pure::problem::Problem;
-use surus::sim::consensus::feed;
+use surus::sim::driver::consensus::feed;
+use surus::sim::engine::rng::Rng;
+use surus::sim::engine::world::World;
 use surus::sim::fault::Fault;
 use surus::sim::plan::Plan;
-use surus::sim::rng::Rng;
-use surus::sim::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Act {

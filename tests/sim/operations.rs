@@ -1,9 +1,9 @@
 //! The simulated operations under the contract that the real ones keep, too (`tests/postgres/operations.rs`).
 use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
+use surus::sim::engine::world::World;
 use surus::sim::operations::execute;
 use surus::sim::plan::Plan;
-use surus::sim::world::World;
 
 use crate::contract::{Site, holds};
 

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use surus::pure::replay::Outcome;
 use surus::pure::replay::history::History;
 use surus::sim::plan::Plan;
-use surus::sim::run;
+use surus::sim::runner::run;
 
 use crate::exhaustive::is_whole;
 

@@ -2,13 +2,13 @@
 use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus::pure::operation::{Operation, StopMode};
-use surus::sim::check::{hand_over, left_alone};
+use surus::sim::check::safety::{pause, switchover};
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Tag, Target};
 use surus::sim::inject::inject;
 use surus::sim::plan::Plan;
-use surus::sim::scenario::Scenario;
-use surus::sim::settings::{Mode, Settings};
-use surus::sim::world::World;
+use surus::sim::plan::config_changes::{Mode, Settings};
+use surus::sim::plan::scenario::Scenario;
 
 /// A quiet cluster of three, in which this happens at ten seconds.
 pub fn story(fault: Fault) -> World {
@@ -45,7 +45,7 @@ fn the_leaders_host_dies_and_another_leads_soon_after_the_ttl() {
     let ttl = world.ctx.plan.ttl_ms;
     assert!(took < ttl + 2000, "took {took} ms with a ttl of {ttl} ms");
     run_until(&mut world, 40_000);
-    let follows = |n: &surus::sim::host::Host| {
+    let follows = |n: &surus::sim::model::host::Host| {
         n.at == old
             || n.at == new
             || n.postgres.server.as_ref().is_some_and(|s| s.upstream == Some(new))
@@ -189,7 +189,7 @@ fn a_server_that_is_stopped_in_a_pause_is_told() {
     let mut is_told = |until| {
         run_until(&mut world, until);
         [0, 1, 2].map(|at| {
-            left_alone::operation_begins(&mut world.checks, &world.hosts[at], &stop);
+            pause::operation_begins(&mut world.checks, &world.hosts[at], &stop);
             world.checks.end_event().is_err()
         })
     };
@@ -212,10 +212,10 @@ fn a_switchover_to_a_member_that_lacks_something_is_told() {
     };
     let written = world.hosts[old].postgres.cluster().expect("it has data").wal.clone();
     world.hosts[next].postgres.cluster_mut().expect("it has a copy").wal = written;
-    assert_eq!(hand_over::proposed(&world, old, &release), None);
+    assert_eq!(switchover::proposed(&world, old, &release), None);
     let ours = &mut world.hosts[old].postgres.cluster_mut().expect("it has data").wal;
     ours.push(ours.timeline(), u64::MAX);
-    assert!(hand_over::proposed(&world, old, &release).is_some());
+    assert!(switchover::proposed(&world, old, &release).is_some());
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Synchronous standbys that go silent, or that cannot be promoted for another reason.
 use serde_json::{Value, json};
 use surus::pure::cluster::state::Sync;
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::inject::inject;
 use surus::sim::plan::Plan;
-use surus::sim::world::World;
 
 use super::scenarios::run_until;
 

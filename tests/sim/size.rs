@@ -1,10 +1,10 @@
 //! What only size shows: a log that is compacted many times over, hundreds of timelines, many members.
 use serde_json::json;
 use surus::pure::cluster::state::command::Command;
-use surus::sim::consensus::propose;
+use surus::sim::driver::consensus::propose;
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::plan::Plan;
-use surus::sim::world::World;
 
 fn quiet(nodes: usize, faults: Vec<(u64, Fault)>) -> World {
     World::new(Plan { faults, heal_at: 36_000_000, ..Plan::quiet(7, nodes) })
@@ -45,7 +45,8 @@ fn after_three_hundred_switchovers_all_is_well() {
     let mut world = quiet(3, switchovers.collect());
     run_until(&mut world, 1_230_000);
     assert_eq!(world.missing(), None, "{}", world.standing());
-    let newest = surus::sim::world::newest(&world.hosts).expect("daemons run").cluster().timeline;
+    let newest =
+        surus::sim::engine::world::newest(&world.hosts).expect("daemons run").cluster().timeline;
     assert!(newest > 256, "only {newest} timelines");
     assert_eq!(world.checks.lost(), 0);
 }

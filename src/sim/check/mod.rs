@@ -2,48 +2,22 @@
 //!
 //! A check reads the world and answers with one sentence about what is wrong, or with nothing. What
 //! checks remember from event to event is a part of the world like any other.
-pub mod answers;
-pub mod at_intervals;
-pub mod at_rest;
-pub mod calm;
-pub mod comes_back;
-pub mod commits_end;
-pub mod company;
-pub mod disturbances;
-pub mod every_event;
-pub mod every_flow_ends;
-pub mod free_lease;
-pub mod hand_over;
-pub mod idle_log;
-pub mod lease_lasts;
-pub mod left_alone;
-pub mod memory_first;
-pub mod next_leader;
-pub mod no_change_is_missed;
-pub mod no_good_copy_dies;
-pub mod nothing_lost;
-pub mod one_bootstrap;
-pub mod one_state;
-pub mod one_timeline;
-pub mod one_writer;
-pub mod orders;
-pub mod promise_kept;
-pub mod reset_in_time;
-pub mod second_primary;
-mod silent_standby;
-pub mod stays_well;
-pub mod strict_mode;
-pub mod successor;
-pub mod votes;
-pub mod wal_is_kept;
+pub mod active_faults;
+pub mod connected_peers;
+pub mod liveness;
+pub mod operator_overrides;
+pub mod per_event;
+pub mod periodic;
+pub mod safety;
+pub mod steady_state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use calm::Calm;
+use steady_state::Calm;
 
-use super::client::Commit;
-use super::coverage::{Met, StepWalked};
+use super::model::client::Commit;
+use super::runner::coverage::{Met, StepWalked};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::lease::Promise;

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
-use crate::fault::draw::{ADDED, DRAWN};
+use crate::fault::random::{ADDED, DRAWN};
 use surus_pure::problem::{Problem, problem};
 
 /// `surus sim …`

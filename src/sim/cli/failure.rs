@@ -3,9 +3,9 @@ use std::time::Duration;
 
 use super::args::SimArgs;
 use super::output::print_line;
-use crate::run::Failure;
-use crate::scenario::Scenario;
-use crate::shrink::shrink;
+use crate::plan::scenario::Scenario;
+use crate::runner::run::Failure;
+use crate::runner::shrink::shrink;
 
 /// The time for a few hundred runs.
 const SHRINKING: Duration = Duration::from_secs(60);

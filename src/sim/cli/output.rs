@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use super::args::SimArgs;
-use crate::coverage::{StepWalked, reach};
 use crate::plan::Plan;
-use crate::{run, walked};
+use crate::runner::coverage::{StepWalked, reach};
+use crate::runner::{coverage_file, run};
 
 /// Prints a line; a reader that has gone has what it wanted.
 macro_rules! print_line {
@@ -46,7 +46,7 @@ pub fn write_history(plan: Plan, args: &SimArgs) {
 /// Prints the steps of charts that were walked, with those of earlier runs where that is wanted; the exit
 /// code.
 pub fn print_coverage(walked: BTreeSet<StepWalked>, args: &SimArgs) -> i32 {
-    let walked = match args.walked.as_ref().map(|file| (file, walked::add(file, &walked))) {
+    let walked = match args.walked.as_ref().map(|file| (file, coverage_file::add(file, &walked))) {
         None => walked,
         Some((_, Ok(all))) => all,
         Some((file, Err(error))) => {

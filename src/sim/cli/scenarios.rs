@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use super::args::SimArgs;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
-use crate::coverage::StepWalked;
 use crate::plan::Plan;
-use crate::run::Summary;
-use crate::scenario::Scenario;
+use crate::plan::scenario::Scenario;
+use crate::runner::coverage::StepWalked;
+use crate::runner::run::Summary;
 use surus_pure::problem::{Problem, problem};
 
 /// Runs a scenario file, or all of a directory; the exit code.

@@ -2,11 +2,11 @@
 //! what an operator may ask for, as values.
 use serde::{Deserialize, Serialize};
 
-use super::disk::JournalFate;
-use super::settings::Settings;
+use super::model::disk::JournalFate;
+use super::plan::config_changes::Settings;
 use surus_pure::cluster::Millis;
 
-pub mod draw;
+pub mod random;
 mod tag;
 mod target;
 mod text;

@@ -2,7 +2,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::rng::Rng;
+use crate::engine::rng::Rng;
 use surus_pure::config::Tags;
 
 /// The only tag that the file has from then on.

@@ -1,7 +1,7 @@
 //! The node that a fault hits: by its number, or by its role when the fault begins.
 use serde::{Deserialize, Serialize};
 
-use crate::rng::Rng;
+use crate::engine::rng::Rng;
 use surus_pure::problem::{Problem, problem};
 
 /// The node that a fault hits; in a scenario file `leader`, `arbiter`, or a node, `n0`.

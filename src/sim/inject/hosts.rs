@@ -3,15 +3,15 @@
 //!
 //! Surus survives the loss of one disk at a time. What it does not promise to survive is not injected:
 //! each function first finds out whether the cluster can lose this now.
-use crate::consensus::propose;
-use crate::data_directory::Data;
-use crate::disk::Disk;
-use crate::event::{Event, HostEvent};
+use crate::driver::consensus::propose;
+use crate::engine::event::{Event, HostEvent};
+use crate::engine::world::{World, newest};
 use crate::fault::Fault;
-use crate::foreign;
-use crate::host::{Host, key_of};
-use crate::network::addr_of;
-use crate::world::{World, newest};
+use crate::model::disk::Disk;
+use crate::model::host::{Host, key_of};
+use crate::model::network::addr_of;
+use crate::postgres::data_directory::Data;
+use crate::postgres::foreign_data;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::raft::group::Group;
@@ -203,7 +203,7 @@ pub fn bring_stranger(world: &mut World, at: usize, runs: bool) {
         return;
     }
     lose_all_data(world, at);
-    let data = Data::Present(foreign::cluster(world.ctx.fresh()));
+    let data = Data::Present(foreign_data::cluster(world.ctx.fresh()));
     let leads = world.holder() == Some(at);
     let host = &mut world.hosts[at];
     host.postgres.data = data;

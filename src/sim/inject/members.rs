@@ -1,11 +1,11 @@
 //! Members that run, and what the operator does to them: one is removed, another gets a new address.
 use super::hosts::{is_removed, may_lose_state, wipe_state};
-use crate::consensus::{feed, propose};
-use crate::event::{Event, HostEvent};
+use crate::driver::consensus::{feed, propose};
+use crate::engine::event::{Event, HostEvent};
+use crate::engine::world::World;
 use crate::fault::{Fault, Target};
-use crate::host::Host;
-use crate::network::next_addr_of;
-use crate::world::World;
+use crate::model::host::Host;
+use crate::model::network::next_addr_of;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;

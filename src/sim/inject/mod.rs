@@ -1,15 +1,15 @@
 //! Faults happen: what each does to the simulated world, and when it ends.
-mod by_hand;
 mod hosts;
+mod manual_start;
 mod members;
 pub mod operator;
 mod resume;
 pub mod sites;
 
-use super::disk::JournalFate;
-use super::event::{Event, HostEvent};
+use super::engine::event::{Event, HostEvent};
+use super::engine::world::World;
 use super::fault::{Fault, Tag, Target};
-use super::world::World;
+use super::model::disk::JournalFate;
 use surus_pure::cluster::Millis;
 
 /// Lets a fault begin, or end.
@@ -245,7 +245,7 @@ fn operate(world: &mut World, fault: Fault) {
         }
         Fault::Resume => operator::resume(world),
         Fault::PromoteByHand { target } => operator::promote_by_hand(world, hit(world, target)),
-        Fault::StartByHand { target } => by_hand::start(world, hit(world, target)),
+        Fault::StartByHand { target } => manual_start::start(world, hit(world, target)),
         Fault::ReplaceLeader { target } => operator::replace_leader(world, hit(world, target)),
         Fault::Stop { target, ms } => operator::stop(world, hit(world, target), ms),
         Fault::Reinitialize { target } => {

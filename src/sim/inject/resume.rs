@@ -1,8 +1,8 @@
 //! The answer to an operator who ends a pause: beside a second primary it is refused until that is named.
 use serde_json::json;
 
-use crate::rest::CONFIG;
-use crate::world::World;
+use crate::driver::rest::CONFIG;
+use crate::engine::world::World;
 use surus_pure::patroni::admin::pause::{may_resume, second_primaries};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;

@@ -3,9 +3,9 @@
 //! In an exchange the operator takes the section out, the other site follows us, and later it is the other
 //! way round again. Every command is given once: one that comes twice, and late, would contradict the next.
 use super::operator::{remove_section, write_section};
-use crate::event::Event;
-use crate::remote_site::{Change, REMOTE, RemoteSite};
-use crate::world::{REMOTE_WRITE_MS, World, newest};
+use crate::engine::event::Event;
+use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
+use crate::model::remote_site::{Change, REMOTE, RemoteSite};
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
 

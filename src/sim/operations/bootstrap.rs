@@ -1,11 +1,11 @@
 //! The operations that create a cluster: initdb or a restore, its script and roles, its seal.
 use super::{data_directory, replica};
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::data_directory::{Cluster, Data};
-use crate::host::Host;
-use crate::wal::Wal;
+use crate::engine::context::Context;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
+use crate::postgres::data_directory::{Cluster, Data};
+use crate::postgres::wal::Wal;
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::Report;
 

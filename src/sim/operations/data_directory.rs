@@ -1,10 +1,10 @@
 //! `ClearDataDirectory` and `MoveDataDirectoryAside`; and the cluster to which a data directory belongs.
-use crate::check::no_good_copy_dies;
-use crate::context::Context;
-use crate::daemon::{Progress, Work};
-use crate::data_directory::Data;
-use crate::host::Host;
-use crate::world::World;
+use crate::check::safety::last_copy;
+use crate::engine::context::Context;
+use crate::engine::world::World;
+use crate::model::daemon::{Progress, Work};
+use crate::model::host::Host;
+use crate::postgres::data_directory::Data;
 use surus_pure::cluster::Millis;
 use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX};
 use surus_pure::operation::{Report, WipePermission};
@@ -34,7 +34,7 @@ pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermiss
         }
     }
     if is_whole {
-        let finding = no_good_copy_dies::removal(world, at, permission);
+        let finding = last_copy::removal(world, at, permission);
         world.checks.note("P4", finding);
     }
     world.hosts[at].postgres.empty();
@@ -69,7 +69,7 @@ pub fn take_as_ours(host: &mut Host, ctx: &mut Context) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_up::quiet_cluster;
+    use crate::testing::quiet_cluster;
 
     /// By the daemon's own rule: else no story would show what becomes of a node that has to keep its copy.
     #[test]

@@ -1,8 +1,8 @@
 //! `ArmGuard` and `DisarmGuard`.
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done, Failed};
-use crate::guard::GuardProcess;
-use crate::host::Host;
+use crate::engine::context::Context;
+use crate::model::daemon::Progress::{self, Again, Done, Failed};
+use crate::model::guard::GuardProcess;
+use crate::model::host::Host;
 use surus_pure::guard::Grant;
 use surus_pure::operation::Report;
 

@@ -1,6 +1,6 @@
 //! `InspectNode`: what lies there, what runs, and what an earlier life has left.
-use crate::daemon::Progress;
-use crate::host::Host;
+use crate::model::daemon::Progress;
+use crate::model::host::Host;
 use surus_pure::operation::{Inspection, Report};
 
 pub fn inspect(host: &mut Host) -> Progress {

@@ -17,14 +17,14 @@ mod standby;
 mod start_stop;
 mod sync;
 
-use super::check::hand_over;
-use super::context::Context;
-use super::daemon::Progress::{self, Again, Done, Failed};
-use super::daemon::Work;
-use super::event::DaemonEvent;
-use super::host::Host;
-use super::postmaster;
-use super::world::World;
+use super::check::safety::switchover;
+use super::engine::context::Context;
+use super::engine::event::DaemonEvent;
+use super::engine::world::World;
+use super::model::daemon::Progress::{self, Again, Done, Failed};
+use super::model::daemon::Work;
+use super::model::host::Host;
+use super::postgres::postmaster;
 use surus_pure::machine::any::Answer;
 use surus_pure::operation::{Operation, Report};
 use surus_pure::problem::Problem;
@@ -115,7 +115,7 @@ fn is_proposal(work: &Work) -> bool {
 
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
     let Some(operation) = work.operation.clone() else { return Again(1000) };
-    let finding = hand_over::polled(world, at, (&operation, work.polls));
+    let finding = switchover::polled(world, at, (&operation, work.polls));
     world.checks.note("I-SW", finding);
     if matches!(operation, Operation::Promote { .. } | Operation::StartPostgres { .. }) {
         postmaster::take_over(world, at);

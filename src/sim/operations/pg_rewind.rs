@@ -1,10 +1,10 @@
 //! `Rewind`.
 use super::rewind::other_history;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::replication::{answering, copy_of};
-use crate::slots::Slots;
-use crate::world::World;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::postgres::replication::{answering, copy_of};
+use crate::postgres::slots::Slots;
 use surus_pure::operation::{Report, Source};
 
 /// Nothing can be tried, and the data are as they were. A rewind from the other site is not simulated: it fails.
@@ -50,7 +50,7 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_up::quiet_cluster;
+    use crate::testing::quiet_cluster;
 
     /// A standby has our timeline from us, and pg_rewind goes on beside it, as in production.
     #[test]

@@ -1,12 +1,12 @@
 //! `Promote` and `RunPrePromote`.
 use super::data_directory::take_as_ours;
 use super::start_stop::names_of_a_standby;
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::event::HostEvent;
-use crate::host::Host;
-use crate::logical_slots::lead_on;
+use crate::engine::context::Context;
+use crate::engine::event::HostEvent;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
+use crate::postgres::logical_slots::lead_on;
 use surus_pure::cluster::failover::promotion_progress::has_led_before;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
@@ -115,8 +115,8 @@ pub fn run_pre_promote(host: &mut Host, ctx: &mut Context) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::guard::GuardProcess;
-    use crate::made_up::quiet_cluster;
+    use crate::model::guard::GuardProcess;
+    use crate::testing::quiet_cluster;
 
     /// As in production, where a daemon that has just come back learns of its lease by the next renewal.
     #[test]

@@ -1,12 +1,12 @@
 //! The operations of which the log decides: `Propose`, `GiveUpVote` and `AwaitReceived`. Its outcome reaches
 //! the flow by the ticket.
-use crate::check::{hand_over, one_bootstrap};
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::event::DaemonEvent;
-use crate::host::Host;
-use crate::world::World;
+use crate::check::safety::{single_bootstrap, switchover};
+use crate::engine::context::Context;
+use crate::engine::event::DaemonEvent;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::failover::readiness::Readiness;
 use surus_pure::cluster::failover::wal_received::receiver;
@@ -19,9 +19,9 @@ use surus_pure::postgres::wal::lsn::Lsn;
 pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {
     let ticket = *work.ticket.get_or_insert(work.token);
     if matches!(command, Command::Initialised { .. }) {
-        one_bootstrap::published(&mut world.checks, &world.hosts[at]);
+        single_bootstrap::published(&mut world.checks, &world.hosts[at]);
     }
-    let finding = hand_over::proposed(world, at, &command);
+    let finding = switchover::proposed(world, at, &command);
     world.checks.note("I-SW", finding);
     let input = Box::new(Input::Propose { ticket, command });
     world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));

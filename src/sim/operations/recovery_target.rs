@@ -1,9 +1,9 @@
 //! `AwaitRecovery` and `CheckTarget`: the restored server leaves recovery by itself, at its target.
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::event::HostEvent;
-use crate::host::Host;
+use crate::engine::context::Context;
+use crate::engine::event::HostEvent;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
 use surus_pure::operation::Report;
 
 pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {

@@ -1,13 +1,13 @@
 //! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay` and
 //! `ExamineCopy`.
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::data_directory::{Cluster, Data};
-use crate::host::Host;
-use crate::remote_site::REMOTE;
-use crate::replication::{answering, copy_of, needs_more_wal, node_of};
-use crate::world::World;
+use crate::engine::context::Context;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
+use crate::model::remote_site::REMOTE;
+use crate::postgres::data_directory::{Cluster, Data};
+use crate::postgres::replication::{answering, copy_of, needs_more_wal, node_of};
 use surus_pure::operation::{Report, Source, StartFault};
 
 /// Copies in a thousand that need WAL of their source before they are consistent.

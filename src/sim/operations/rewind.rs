@@ -1,14 +1,14 @@
 //! `CheckDivergence`.
-use crate::check::nothing_lost;
-use crate::daemon::Progress::{self, Done};
-use crate::data_directory::Cluster;
-use crate::event::DaemonEvent;
-use crate::facts::{self, of_remote, sql};
-use crate::host::Host;
-use crate::remote_site::REMOTE;
-use crate::replication::{answering, copy_of};
-use crate::wal::RECORD_BYTES;
-use crate::world::World;
+use crate::check::safety::durability;
+use crate::driver::facts::{self, of_remote, sql};
+use crate::engine::event::DaemonEvent;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Done};
+use crate::model::host::Host;
+use crate::model::remote_site::REMOTE;
+use crate::postgres::data_directory::Cluster;
+use crate::postgres::replication::{answering, copy_of};
+use crate::postgres::wal::RECORD_BYTES;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, parted};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
@@ -103,7 +103,7 @@ fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_another: bool)
     let found = Some(Found { member: host.name.clone(), commits });
     let loss = Loss { at: String::new(), left, bytes, found };
     let is_news = daemon.core.cluster().check_loss(&loss).is_ok();
-    let finding = nothing_lost::counted(world, (&ours.wal, &leader.wal), commits);
+    let finding = durability::counted(world, (&ours.wal, &leader.wal), commits);
     world.checks.note("P2", finding);
     if is_news {
         let input = Box::new(Input::Propose { ticket: 0, command: Command::NoteLoss { loss } });
@@ -114,7 +114,7 @@ fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_another: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_up::{quiet_cluster, quiet_standby_cluster};
+    use crate::testing::{quiet_cluster, quiet_standby_cluster};
 
     /// Both were promoted by hand at one position, and the leader has begun the next timeline since.
     #[test]

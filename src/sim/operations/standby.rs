@@ -2,10 +2,10 @@
 //! none.
 use super::data_directory::take_as_ours;
 use super::start_stop;
-use crate::daemon::{Progress, Work};
-use crate::observer;
-use crate::replication::node_of;
-use crate::world::World;
+use crate::driver::monitor;
+use crate::engine::world::World;
+use crate::model::daemon::{Progress, Work};
+use crate::postgres::replication::node_of;
 use surus_pure::operation::{Report, Source, StartAs};
 
 pub fn point_upstream(
@@ -36,6 +36,6 @@ pub fn stop_streaming(world: &mut World, at: usize) -> Progress {
         return Progress::failed("no standby answers");
     };
     (server.upstream, server.streamed_at, server.reported_at) = (None, None, 0);
-    observer::poll_at_once(world, at, 0); // what an earlier poll finds does not count any more
+    monitor::poll_at_once(world, at, 0); // what an earlier poll finds does not count any more
     Progress::Done(Report::Done)
 }

@@ -1,15 +1,15 @@
 //! `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
 use super::data_directory::take_as_ours;
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::{Daemon, Work};
-use crate::event::HostEvent;
-use crate::host::Host;
-use crate::logical_slots::install;
+use crate::engine::context::Context;
+use crate::engine::event::HostEvent;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::{Daemon, Work};
+use crate::model::host::Host;
 use crate::postgres::Postgres;
-use crate::replication::{needs_more_wal, node_of};
-use crate::wal::Wal;
-use crate::world::World;
+use crate::postgres::logical_slots::install;
+use crate::postgres::replication::{needs_more_wal, node_of};
+use crate::postgres::wal::Wal;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
@@ -160,7 +160,7 @@ fn position(postgres: &Postgres) -> Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_up::quiet_cluster;
+    use crate::testing::quiet_cluster;
 
     /// The cluster was taken for settled meanwhile, and its node for one that works on nothing for ever. Promise P5.
     #[test]

@@ -1,12 +1,13 @@
 //! `SetSynchronousStandbyNames`: done when the setting is in force. `LeaveSynchronousSet`: when it does not name
 //! this node.
-use crate::context::Context;
-use crate::daemon::Progress::{self, Again, Done};
-use crate::daemon::Work;
-use crate::event::HostEvent;
-use crate::host::Host;
-use crate::world::World;
-use crate::{commits, observer};
+use crate::driver::monitor;
+use crate::engine::context::Context;
+use crate::engine::event::HostEvent;
+use crate::engine::world::World;
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
+use crate::model::host::Host;
+use crate::postgres::commits;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
 use surus_pure::operation::Report;
@@ -29,7 +30,7 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     if !value.is_empty() && for_none && !waits {
         write(world, at, STRICT_PLACEHOLDER);
         if work.polls > POLLS_MAX {
-            observer::poll_at_once(world, at, 0);
+            monitor::poll_at_once(world, at, 0);
             return Progress::failed("commits do not wait for synchronous standbys");
         }
         return Again(POLL_MS);
@@ -44,7 +45,7 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     }
     write(world, at, value);
     commits::release(world, at);
-    observer::poll_at_once(world, at, 0); // what is decided next knows the value that is in force
+    monitor::poll_at_once(world, at, 0); // what is decided next knows the value that is in force
     Done(Report::Done)
 }
 
@@ -77,7 +78,7 @@ fn write(world: &mut World, at: usize, value: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_up::quiet_cluster;
+    use crate::testing::quiet_cluster;
 
     /// As in production. It may have been away while commits were acknowledged under other names.
     #[test]

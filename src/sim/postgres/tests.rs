@@ -1,5 +1,5 @@
 use super::*;
-use crate::wal::Wal;
+use crate::postgres::wal::Wal;
 
 #[test]
 fn a_standby_reports_news_at_once_and_the_rest_again() {

@@ -8,10 +8,10 @@ use clap::Args;
 use self::action::Action;
 use self::single::single_failures;
 use self::start::Dumped;
-use super::check::comes_back::streams;
+use super::check::liveness::recovery::streams;
 use super::cli::output::print_line;
+use super::engine::world::{World, newest};
 use super::inject::inject;
-use super::world::{World, newest};
 use surus_pure::cluster::Millis;
 use surus_pure::problem::{Problem, ResultExt};
 

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::data_directory::{Cluster, Data};
-use crate::disk::DurableLog;
-use crate::guard::GuardProcess;
-use crate::host::raft_id;
-use crate::network::addr_of;
+use crate::engine::world::World;
+use crate::model::disk::DurableLog;
+use crate::model::guard::GuardProcess;
+use crate::model::host::raft_id;
+use crate::model::network::addr_of;
 use crate::plan::Plan;
-use crate::wal::{RECORD_BYTES, Wal};
-use crate::world::World;
+use crate::postgres::data_directory::{Cluster, Data};
+use crate::postgres::wal::{RECORD_BYTES, Wal};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;

@@ -1,11 +1,11 @@
 //! The made-up side: a quiet simulated cluster of three.
 use std::collections::BTreeSet;
 
-use surus::sim::commits;
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::inject::inject;
 use surus::sim::plan::Plan;
-use surus::sim::world::World;
+use surus::sim::postgres::commits;
 
 use super::Side;
 

@@ -1,7 +1,7 @@
 //! What happens to the cluster, and when: all of it from one seed, before anything begins.
 use std::fmt;
 
-use surus::sim::rng::Rng;
+use surus::sim::engine::rng::Rng;
 
 /// Whom a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use surus::pure::chart::{Chart, Trigger};
 use surus::pure::flow::BUILT_IN;
-use surus::sim::coverage::{StepWalked, reach};
-use surus::sim::run::RECOVERY_MS_MAX;
-use surus::sim::seeds;
-use surus::sim::walked;
-use surus::sim::world::World;
+use surus::sim::engine::world::World;
+use surus::sim::runner::coverage::{StepWalked, reach};
+use surus::sim::runner::coverage_file;
+use surus::sim::runner::run::RECOVERY_MS_MAX;
+use surus::sim::runner::seeds;
 
 mod node;
 mod standby_leader;
@@ -73,7 +73,8 @@ fn every(
     let some: Vec<_> = failed.iter().take(5).cloned().collect();
     assert!(failed.is_empty(), "{} of {}:\n{}", failed.len(), chosen.len(), some.join("\n"));
     if let Some(file) = std::env::var_os("SURUS_WALKED") {
-        walked::add(Path::new(&file), &walked).expect("the steps of earlier runs are added to");
+        coverage_file::add(Path::new(&file), &walked)
+            .expect("the steps of earlier runs are added to");
     }
     walked
 }

@@ -10,17 +10,17 @@ use surus::pure::machine::stack::Run;
 use surus::pure::machine::{Flow, Machine, Record};
 use surus::pure::operation::{Inspection, Source};
 use surus::pure::postgres::guc::sync_standby_names::first_names;
-use surus::sim::data_directory::{Cluster, Data};
-use surus::sim::disk::DurableLog;
-use surus::sim::event::Event;
+use surus::sim::driver::startup::start_daemon;
+use surus::sim::engine::event::Event;
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
-use surus::sim::guard::GuardProcess;
-use surus::sim::host::raft_id;
-use surus::sim::network::addr_of;
+use surus::sim::model::disk::DurableLog;
+use surus::sim::model::guard::GuardProcess;
+use surus::sim::model::host::raft_id;
+use surus::sim::model::network::addr_of;
 use surus::sim::plan::Plan;
-use surus::sim::start::start_daemon;
-use surus::sim::wal::Wal;
-use surus::sim::world::World;
+use surus::sim::postgres::data_directory::{Cluster, Data};
+use surus::sim::postgres::wal::Wal;
 
 use super::{Walked, comes_back, every, is_whole, missing, places};
 

@@ -6,13 +6,13 @@ use surus::pure::cluster::state::command::Command;
 use surus::pure::consensus::io::Input;
 use surus::pure::flow::standby_leader::StandbyLeader;
 use surus::pure::machine::Flow;
-use surus::sim::consensus::feed;
+use surus::sim::driver::consensus::feed;
+use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::inject::inject;
 use surus::sim::inject::operator::edit_section;
 use surus::sim::inject::sites::hand_over;
 use surus::sim::plan::{Plan, standby_section};
-use surus::sim::world::World;
 
 use super::{comes_back, every, is_whole, missing, places};
 

@@ -1,0 +1,119 @@
+//! I-QC: no commit waits for a standby that does not come. The cluster leads and streams meanwhile, and clients hang.
+//!
+//! In strict mode that is what the operator wants; but not where there are standbys, and all stream.
+use super::recovery::streams;
+use crate::check::connected_peers;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::State;
+use surus_pure::postgres::guc::sync_standby_names;
+
+/// The longest wait in a settled cluster, in ms.
+const SETTLED_MS_MAX: Millis = 10_000;
+/// The same while something is wrong, in ms: the leader has to notice that a standby is gone, to write that into the
+/// log, and to name another one or none.
+const DISTURBED_MS_MAX: Millis = 60_000;
+
+/// The commit that waits first does so for too long.
+pub fn waits_in_vain(world: &mut World) -> Option<String> {
+    let (now, first) = (world.ctx.now, first_waiting(world));
+    let before = world.checks.first_waiting.filter(|(id, _)| Some(*id) == first);
+    world.checks.first_waiting = first.map(|id| before.unwrap_or((id, now)));
+    let (id, since) = world.checks.first_waiting?;
+    let is_settled = world.checks.calm.is_settled(now);
+    let at_most = if is_settled { SETTLED_MS_MAX } else { DISTURBED_MS_MAX };
+    (now > since + at_most).then(|| format!("commit {id} waits for {} ms by now", now - since))
+}
+
+/// The commit that waits first at the leader, where that could let it go.
+fn first_waiting(world: &World) -> Option<u64> {
+    let host = &world.hosts[world.leader()?];
+    let (index, id) = *host.postgres.server.as_ref()?.waiting.front()?;
+    (can_help(world, host) && !is_on_its_way(world, host, index)).then_some(id)
+}
+
+/// All named standbys that lack this record receive WAL. A simulated stream brings a few records at a time, and needs
+/// minutes for what a long stall has held up.
+fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
+    let setting = leader.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
+    let Some((_, names)) = setting.and_then(sync_standby_names::read) else { return false };
+    let lacks_it = |host: &&Host| {
+        let has_it = host.postgres.cluster().is_some_and(|copy| copy.wal.len() > index);
+        names.contains(&host.name) && !has_it
+    };
+    let mut lacking = world.hosts.iter().filter(lacks_it).peekable();
+    lacking.peek().is_some() && lacking.all(|host| streams(host, world.ctx.now))
+}
+
+/// False in strict mode unless there are standbys, which stream, without a majority, and while the node has other work or
+/// its disk hangs: it can name no other standbys then, and gives way after two ttls at the earliest.
+fn can_help(world: &World, leader: &Host) -> bool {
+    let (now, Some(daemon)) = (world.ctx.now, &leader.daemon) else { return false };
+    let is_strict = daemon.core.dynamic().synchronous_mode_strict;
+    let has_help = has_standbys(world) && world.checks.calm.is_settled(now);
+    let waits_rightly = leader.disk.stuck || is_strict && !has_help;
+    let is_free = matches!(leader.state(), Some(State::Leading | State::AdjustingSync));
+    let leads = is_free && daemon.core.live_lease(leader.local(&world.ctx)).is_some();
+    let mut works = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
+    if waits_rightly || !leads || world.ctx.plan.standby || works.any(|it| now < it.hangs_until) {
+        return false;
+    }
+    let (company, group) = (connected_peers::of(world, leader), daemon.core.group());
+    group.is_some_and(|group| connected_peers::can_decide(&company, group.voters()))
+}
+
+/// False where all other nodes are witnesses: such a cluster is well without any.
+fn has_standbys(world: &World) -> bool {
+    world.hosts.iter().filter(|host| !host.member.witness).count() > 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::steady_state::Calm;
+    use crate::testing::{quiet_cluster, quiet_strict_server};
+
+    #[test]
+    fn a_commit_that_nobody_lets_go_is_told() {
+        let (mut world, leader) = quiet_cluster();
+        let server = world.hosts[leader].postgres.server.as_mut().expect("it runs");
+        server.waiting = [(1, 77)].into();
+        assert_eq!(waits_in_vain(&mut world), None, "it has come just now");
+        assert_eq!(world.checks.first_waiting, Some((77, world.ctx.now)));
+        world.checks.first_waiting = Some((77, 0));
+        assert_eq!(waits_in_vain(&mut world), None, "a standby may be gone");
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        assert!(waits_in_vain(&mut world).is_some());
+        world.hosts[leader].disk.stuck = true;
+        assert_eq!(waits_in_vain(&mut world), None, "the leader can write nothing down");
+    }
+
+    /// No standby will ever come: the operator has asked for that.
+    #[test]
+    fn in_strict_mode_one_server_among_witnesses_waits_rightly() {
+        let (mut world, _) = quiet_strict_server();
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        assert_eq!(first_waiting(&world), None);
+        world.hosts[1].member.witness = false;
+        assert!(first_waiting(&world).is_some(), "a standby that streams could let it go");
+    }
+
+    #[test]
+    fn a_commit_that_its_standby_will_receive_is_not_told() {
+        let (mut world, leader) = quiet_cluster();
+        let (standby, now) = ((leader + 1) % 3, world.ctx.now);
+        let name = world.hosts[standby].name.clone();
+        let postgres = &mut world.hosts[leader].postgres;
+        postgres.cluster_mut().expect("it has data").synchronous_standby_names = name;
+        postgres.server.as_mut().expect("it runs").waiting = [(1_000_000, 77)].into();
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        let is_told = |streamed_at: Millis| {
+            let server = world.hosts[standby].postgres.server.as_mut().expect("it runs");
+            server.streamed_at = Some(streamed_at);
+            world.checks.first_waiting = Some((77, 0));
+            waits_in_vain(&mut world).is_some()
+        };
+        assert_eq!([now, now - 5_000].map(is_told), [false, true]);
+    }
+}

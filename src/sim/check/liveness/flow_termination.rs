@@ -1,0 +1,36 @@
+//! P5: no flow is in a working state without a running operation; no wait without a way out.
+use crate::check::Checks;
+use crate::model::host::Host;
+
+/// A flow has moved on an answer: the answer must be to its present visit, not to one that was over.
+pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, now): (u64, u64)) {
+    if asked != now {
+        let name = &host.name;
+        let what = format!("{flow} of {name} moved on an answer to visit {asked}, in visit {now}");
+        checks.broken("P5", what);
+    }
+}
+
+/// Every working state has its operation or its child, and no flow that has ended is kept.
+pub fn something_works(hosts: &[Host]) -> Option<String> {
+    let mut found = None;
+    for host in hosts {
+        let Some(daemon) = &host.daemon else { continue };
+        for (level, flow) in daemon.flows.iter().enumerate() {
+            let machine = flow.frame.machine();
+            let work = flow.work.as_ref().filter(|work| work.visit == machine.visit());
+            let runs_child = work.is_some_and(|work| work.operation.is_none());
+            let has_child = level + 1 < daemon.flows.len();
+            let idle = machine.is_working() && work.is_none();
+            if idle || runs_child != has_child || machine.is_ended() {
+                found = Some(format!(
+                    "{} of {} is {} and nothing works on it (child: {has_child})",
+                    machine.flow(),
+                    host.name,
+                    machine.state()
+                ));
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,36 @@
+//! HA-4: an idle cluster writes nothing. An entry that comes again and again costs a write on every member, and pushes
+//! what an operator looks for out of the lists.
+use crate::engine::world::World;
+use surus_pure::cluster::Millis;
+
+/// Members tell their keys soon after this real time, in ms: all of them have run for ten minutes.
+const KEYS_MS: Millis = 590_000;
+
+/// An entry has come since the last look, though the cluster had settled.
+pub fn written(world: &mut World) -> Option<String> {
+    let (now, applied) = (world.ctx.now, world.checks.applied);
+    let is_idle = world.checks.calm.is_settled(now) && now < KEYS_MS;
+    let before = world.checks.idle_at.filter(|_| is_idle);
+    world.checks.idle_at = is_idle.then_some(applied);
+    let is_written = before.is_some_and(|before| before < applied);
+    is_written.then(|| format!("entry {applied} was written, and nothing had happened"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Plan;
+
+    #[test]
+    fn an_entry_in_a_settled_cluster_is_told() {
+        let mut world = World::new(Plan::quiet(1, 3));
+        world.ctx.now = 100_000;
+        let mut is_told = |well_since: Option<Millis>, applied: u64| {
+            (world.checks.calm.well_since, world.checks.applied) = (well_since, applied);
+            written(&mut world).is_some()
+        };
+        let looks = [(Some(0), 7), (Some(0), 7), (Some(0), 8), (None, 9), (Some(0), 10)];
+        let told = looks.map(|(well_since, applied)| is_told(well_since, applied));
+        assert_eq!(told, [false, false, true, false, false]);
+    }
+}

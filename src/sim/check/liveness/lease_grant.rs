@@ -1,0 +1,69 @@
+//! P7: a free lease is granted as soon as a member may have it. Until then no client can write.
+//!
+//! Which member that is the arbiter itself is asked, with the facts of all that answer it.
+use crate::check::connected_peers;
+use crate::driver::facts;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::ClusterState;
+
+/// The longest time for which an arbiter may look for a leader that is there, in ms. Where a member does not answer, it
+/// asks several times, and waits longer each time.
+const LOOKS_MS_MAX: Millis = 30_000;
+
+/// The lease has been free for long, and a member could have had it all the time.
+pub fn is_kept_back(world: &mut World) -> Option<String> {
+    let (now, next) = (world.ctx.now, next_leader(world));
+    let lasts = world.checks.lasted("free lease", next.is_some(), now);
+    let name = next.filter(|_| lasts > LOOKS_MS_MAX)?;
+    Some(format!("{name} may lead, and is not granted the lease, which is free for {lasts} ms"))
+}
+
+/// The name of the member that would lead by what all that answer the arbiter would say now.
+fn next_leader(world: &World) -> Option<String> {
+    let state = world.checks.state.as_ref().filter(|state| is_judged(world, state))?;
+    let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
+    let arbiter = arbiters.max_by_key(|host| term(host))?;
+    let core = &arbiter.daemon.as_ref()?.core;
+    let company = connected_peers::of(world, arbiter);
+    let decides = connected_peers::can_decide(&company, core.group()?.voters());
+    if !decides || core.cluster().applied < state.applied {
+        return None;
+    }
+    let facts_of =
+        |host: &&Host| facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx);
+    let facts: Vec<Facts> = company.iter().map(facts_of).collect();
+    let id = core.next_leader(|id| facts.iter().find(|facts| facts.raft_id == id))?;
+    core.cluster().name_of(id).map(str::to_owned)
+}
+
+/// The term in which this node arbitrates; `None`: it does not.
+fn term(host: &Host) -> Option<u64> {
+    let group = host.daemon.as_ref()?.core.group()?;
+    group.is_leader().then(|| group.term())
+}
+
+/// False where a lease waits for an order or for another site, or messages get lost.
+fn is_judged(world: &World, state: &ClusterState) -> bool {
+    let is_free = state.lease.is_none() && state.system_identifier().is_some();
+    let is_lossy = !world.ctx.healed && world.ctx.plan.link_profile.lost > 0;
+    is_free && !is_lossy && !state.is_paused() && !world.ctx.plan.standby
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::quiet_cluster;
+
+    #[test]
+    fn a_lease_that_nobody_is_granted_is_told() {
+        let (mut world, _) = quiet_cluster();
+        assert_eq!(next_leader(&world), None, "it is not free");
+        world.checks.state.iter_mut().for_each(|state| state.lease = None);
+        assert_eq!(is_kept_back(&mut world), None, "it may have been granted just now");
+        world.ctx.now += LOOKS_MS_MAX + 1;
+        assert!(is_kept_back(&mut world).is_some());
+    }
+}

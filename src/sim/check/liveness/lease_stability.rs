@@ -1,0 +1,45 @@
+//! P7: while nothing is wrong, no lease runs out. Its end stops a healthy server, and clients wait for the next leader.
+use crate::check::steady_state::SETTLES_MS;
+use crate::engine::world::World;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::consensus::event::ConsensusEvent;
+
+/// With a slower write of the Raft log, in ms, a change of the arbiter alone may take longer than a short ttl.
+const FLUSH_MS_MAX: Millis = 50;
+
+/// A node has applied an entry, be it the first or not.
+pub fn applied(world: &mut World, event: &ConsensusEvent) {
+    let ConsensusEvent::Applied { index, command } = event else { return };
+    let Command::LeaseOver { epoch, .. } = &**command else { return };
+    let (now, checks) = (world.ctx.now, &world.checks);
+    let state = checks.state.as_ref().filter(|state| state.system_identifier().is_some());
+    let Some(lease) = state.and_then(|state| state.lease.as_ref()) else { return };
+    let is_news = *index > checks.applied && world.ctx.plan.flush_ms_max <= FLUSH_MS_MAX;
+    // A holder that was lost is respected for a ttl, and by the next arbiter for another one.
+    if is_news && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
+        let what = format!("the lease of epoch {epoch} ran out, and nothing was wrong");
+        world.checks.broken("P7", what);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::quiet_cluster;
+
+    #[test]
+    fn a_lease_that_runs_out_without_a_cause_is_told() {
+        let (mut world, _) = quiet_cluster();
+        let (epoch, reason) = (world.checks.epoch, String::new());
+        let over = Command::LeaseOver { epoch, reason, last: None, judged_at: None };
+        let index = world.checks.applied + 1;
+        let event = ConsensusEvent::Applied { index, command: Box::new(over) };
+        let mut breaks = |disturbed_at: Millis| {
+            world.checks.calm.disturbed_at = disturbed_at;
+            applied(&mut world, &event);
+            world.checks.end_event().is_err()
+        };
+        assert!(breaks(0) && !breaks(10_000));
+    }
+}

@@ -1,0 +1,12 @@
+//! Liveness properties: progress that the cluster must make after faults stop.
+pub mod commit_progress;
+pub mod flow_termination;
+pub mod idle_log;
+pub mod lease_grant;
+pub mod lease_stability;
+pub mod no_spurious_stop;
+pub mod quiescence;
+pub mod recovery;
+pub(crate) mod silent_standby;
+pub mod successor;
+pub mod votes;

@@ -1,0 +1,35 @@
+//! P7: what is well stays so. In a settled cluster no server is stopped, and no session ended with it, without a cause.
+use crate::check::Checks;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::operation::Operation;
+
+/// An operation begins at this real time.
+pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation, now: Millis) {
+    let stops = matches!(operation, Operation::StopPostgres { .. }) && host.postgres.answers();
+    if stops && checks.calm.is_settled(now) {
+        let (name, state) = (&host.name, host.state());
+        let what = format!("{name} ({state:?}) stops its server without an order, and all is well");
+        checks.broken("P7", what);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::steady_state::Calm;
+    use crate::testing::quiet_cluster;
+    use surus_pure::operation::StopMode;
+
+    #[test]
+    fn a_server_that_is_stopped_in_a_settled_cluster_is_told() {
+        let (mut world, leader) = quiet_cluster();
+        let stop = Operation::StopPostgres { mode: StopMode::Fast };
+        let mut breaks = |well_since: Option<Millis>| {
+            world.checks.calm = Calm { disturbed_at: 0, well_since };
+            operation_begins(&mut world.checks, &world.hosts[leader], &stop, 30_000);
+            world.checks.end_event().is_err()
+        };
+        assert!(breaks(Some(10_000)) && !breaks(Some(10_001)) && !breaks(None));
+    }
+}

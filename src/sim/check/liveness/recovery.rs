@@ -1,0 +1,116 @@
+//! P7: when faults stop, the cluster is writable and every replica streams, within bounded time.
+use std::fmt;
+
+use crate::check::Checks;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::{Node as NodeFlow, State};
+use surus_pure::machine::Flow;
+
+/// The longest silence of a stream that still counts as one, in ms.
+const STREAMS_MS: Millis = 2000;
+
+/// The reason for which a cluster is not well.
+pub enum Missing<'a> {
+    /// A server that accepts writes.
+    Leader,
+    /// The stream to the first of these hosts from the second.
+    Stream(&'a Host, &'a Host),
+}
+
+impl fmt::Display for Missing<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Missing::Leader => f.write_str("nobody accepts writes"),
+            Missing::Stream(host, leader) => {
+                write!(f, "{} does not stream from {}", host.name, leader.name)
+            }
+        }
+    }
+}
+
+/// The first thing that is still missing; nothing when all is well.
+pub fn missing(hosts: &[Host], now: Millis) -> Option<Missing<'_>> {
+    let Some(leader) = hosts.iter().find(|host| host.postgres.takes_writes()) else {
+        return Some(Missing::Leader);
+    };
+    let theirs = leader.postgres.cluster()?;
+    for host in hosts.iter().filter(|host| host.at != leader.at && !host.member.witness) {
+        let near = host.postgres.cluster().is_some_and(|c| c.wal.is_prefix_of(&theirs.wal));
+        if !streams(host, now) || !near {
+            return Some(Missing::Stream(host, leader));
+        }
+    }
+    None
+}
+
+/// True when the host's standby has received something from its upstream shortly before.
+pub fn streams(host: &Host, now: Millis) -> bool {
+    let server = host.postgres.server.as_ref().filter(|server| server.in_recovery);
+    server.and_then(|server| server.streamed_at).is_some_and(|at| now < at + STREAMS_MS)
+}
+
+/// I-PR-2: a leader whose PostgreSQL starts too slowly gives way only when another member can lead.
+pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
+    let core = host.daemon.as_ref().map(|daemon| &daemon.core);
+    let leads = core.filter(|core| core.live_lease(host.clock.at(now)).is_some());
+    if leads.is_some_and(|core| !core.another_can_lead()) {
+        let name = &host.name;
+        let what = format!("the leader {name} gave up its start though no other member can lead");
+        checks.broken("P7", what);
+    }
+}
+
+/// A daemon that ends in order is not started again by its service manager.
+pub fn was_told_to_stop(checks: &mut Checks, host: &Host) {
+    if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
+        checks.broken("P7", format!("the daemon of {} ended, and was not told to", host.name));
+    }
+}
+
+/// A build has chosen its server's upstream for itself. A node that remembers the one of before would see nothing to do
+/// where that server waits for WAL from elsewhere.
+pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (State, State)) {
+    let is_left =
+        from == State::Building && matches!(to, State::Inspecting | State::WaitingToRetry);
+    let record = is_left.then(|| host.disk.last_record(NodeFlow::ID)).flatten();
+    let upstream = record.as_ref().map(|record| &record["knowledge"]["upstream"]);
+    if let Some(upstream) = upstream.filter(|upstream| !upstream.is_null()) {
+        let name = &host.name;
+        checks.broken("P7", format!("{name} left a build, and takes {upstream} for its upstream"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::engine::rng::Rng;
+    use crate::plan::Plan;
+    use surus_pure::machine::any::JournalEntry;
+
+    #[test]
+    fn only_a_build_that_goes_on_may_remember_an_upstream() {
+        let breaks = |upstream: Value, to: State| {
+            let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
+            let entry = JournalEntry {
+                flow: NodeFlow::ID,
+                seq: 2,
+                visit: 2,
+                from: None,
+                to: to.to_string(),
+                cause: String::new(),
+                value: json!({"knowledge": {"upstream": upstream}}).into(),
+            };
+            host.disk.journal.insert(NodeFlow::ID, entry);
+            let mut checks = Checks::default();
+            upstream_is_forgotten(&mut checks, &host, (State::Building, to));
+            checks.end_event().is_err()
+        };
+        let upstream = || json!({"member": "n1"});
+        assert!(breaks(upstream(), State::Inspecting) && breaks(upstream(), State::WaitingToRetry));
+        assert!(!breaks(upstream(), State::Rebuilding), "the next one is made of it");
+        assert!(!breaks(Value::Null, State::Inspecting));
+    }
+}

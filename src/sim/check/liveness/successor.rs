@@ -1,0 +1,65 @@
+//! P7: a settled cluster bears the loss of its leader, whichever of the other members arbitrates then.
+//!
+//! No status shows that. A replica may stream for months, and be refused when it is needed: because of a set that does
+//! not name it, of a copy that the log does not know, or of what a person did long ago.
+use crate::check::steady_state::is_next_second;
+use crate::driver::facts;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::config::Dynamic;
+
+/// A limit of the lag below this, in bytes, keeps all replicas from leading at times.
+const LAG_BYTES_MIN: u64 = 1 << 20;
+
+/// The first member that would find no next leader if the present one were lost now.
+pub fn is_missing(world: &World) -> Option<String> {
+    let now = world.ctx.now;
+    let is_due = is_next_second(now) && world.checks.calm.is_settled(now);
+    let state = world.checks.state.as_ref().filter(|_| is_due)?;
+    let holder = state.lease.as_ref()?.holder;
+    let others: Vec<&Host> = world.hosts.iter().filter(|host| host.raft_id != holder).collect();
+    let facts: Vec<Facts> = others.iter().map(|host| facts_of(world, host)).collect();
+    let declines = facts.iter().any(|facts| facts.pre_promote_failed.is_some());
+    if declines || facts.iter().all(|facts| !facts.has_postgres) {
+        return None;
+    }
+    let fresh = |id: RaftId| facts.iter().find(|facts| facts.raft_id == id);
+    let arbiter = others.iter().find(|host| {
+        let core = host.daemon.as_ref().map(|daemon| &daemon.core);
+        core.is_some_and(|core| is_judged(core.dynamic()) && core.next_leader(fresh).is_none())
+    })?;
+    Some(format!("without the present leader {} would find none that may lead", arbiter.name))
+}
+
+fn facts_of(world: &World, host: &Host) -> Facts {
+    facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx)
+}
+
+fn is_judged(dynamic: &Dynamic) -> bool {
+    dynamic.maximum_lag_on_failover >= LAG_BYTES_MIN && dynamic.maximum_lag_on_syncnode <= 0
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::check::steady_state::Calm;
+    use crate::testing::quiet_cluster;
+    use surus_pure::config::Tags;
+
+    #[test]
+    fn replicas_of_which_none_may_lead_are_told() {
+        let (mut world, leader) = quiet_cluster();
+        world.ctx.now = 31_000;
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        assert_eq!(is_missing(&world), None);
+        for at in [1, 2].map(|next| (leader + next) % 3) {
+            assert_eq!(is_missing(&world), None, "one of them may lead still");
+            world.hosts[at].member.tags = Tags::from(&json!({"nofailover": true}));
+        }
+        assert!(is_missing(&world).is_some());
+    }
+}

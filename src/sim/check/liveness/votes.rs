@@ -1,0 +1,43 @@
+//! P7: a settled cluster has all the votes that it may have, and none of a member that is no more. Else that shows with
+//! the next failure only, when no majority is left.
+use crate::engine::world::{World, newest};
+use crate::model::host::Host;
+
+/// The first vote that is missing, or that is no member's.
+pub fn wrong_vote(world: &World) -> Option<String> {
+    let is_settled = world.checks.calm.is_settled(world.ctx.now);
+    let core = newest(&world.hosts).filter(|_| is_settled)?;
+    let voters = core.group()?.voters();
+    let is_there = |id: u64| world.hosts.iter().any(|host| host.raft_id == id);
+    if let Some(id) = voters.iter().find(|id| !is_there(**id)) {
+        return Some(format!("member {id} is no more, and has a vote"));
+    }
+    let most = core.dynamic().voters_max.unwrap_or(world.ctx.plan.voters_max);
+    if voters.len() > most {
+        return Some(format!("{} members vote, but voters_max is {most}", voters.len()));
+    }
+    let has_none = |host: &&Host| !voters.contains(&host.raft_id);
+    let without = world.hosts.iter().find(has_none).filter(|_| voters.len() < most)?;
+    Some(format!("{} has no vote, and only {} of {most} are given", without.name, voters.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::steady_state::Calm;
+    use crate::engine::rng::Rng;
+    use crate::plan::Plan;
+    use crate::testing::quiet_cluster;
+
+    #[test]
+    fn a_member_without_a_vote_and_a_vote_without_a_member_are_told() {
+        let (mut world, _) = quiet_cluster();
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        assert_eq!(wrong_vote(&world), None);
+        let id = std::mem::replace(&mut world.hosts[0].raft_id, 9_000);
+        assert!(wrong_vote(&world).is_some());
+        world.hosts[0].raft_id = id;
+        world.hosts.push(Host::new(3, &Plan::quiet(1, 4), &mut Rng::new(1)));
+        assert!(wrong_vote(&world).is_some());
+    }
+}

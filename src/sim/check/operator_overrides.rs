@@ -1,0 +1,98 @@
+//! The operator's orders that may skip the limits of promise P2.
+//!
+//! They are matched among the entries that a node applies: only a failover to a name that was written down
+//! while no lease was in force may give the lease to a member that lags too much. An exchange never may: its
+//! candidate has received everything, or it is an ordinary decision. So is the limit itself, which may change
+//! in the entry before a grant or in the one behind it.
+use crate::engine::world::World;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::event::ConsensusEvent;
+use surus_pure::consensus::io::Output;
+
+/// The grant that a node applied last, whether its lease is in force, and the WAL in bytes that the next
+/// leader may lack.
+pub type Led = (u64, bool, u64);
+
+/// The state of the lease before some entries are applied.
+pub fn led(core: &Consensus) -> Led {
+    let cluster = core.cluster();
+    (cluster.epoch, cluster.lease.is_some(), core.dynamic().maximum_lag_on_failover)
+}
+
+/// Notes the orders among the entries that a node has just applied, after it stood at `led`, and the limit
+/// under which a lease was granted.
+pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
+    let applied = outputs.iter().filter_map(|output| match output {
+        Output::Event(ConsensusEvent::Applied { command, .. }) => Some(&**command),
+        _ => None,
+    });
+    for command in applied {
+        match command {
+            Command::Grant { epoch, .. } => {
+                (led.0, led.1) = (*epoch, true);
+                world.checks.lag_max = led.2;
+            }
+            Command::PatchConfig { patch } => {
+                led.2 = patch["maximum_lag_on_failover"].as_u64().unwrap_or(led.2);
+            }
+            Command::LeaseOver { .. }
+            | Command::Release { .. }
+            | Command::InitialiseFailed { .. } => led.1 = false,
+            Command::ReplaceLeader { epoch, candidate } => {
+                world.checks.failovers.insert((*epoch, candidate.clone()));
+            }
+            Command::SetFailover { request } if request.leader.is_none() && !led.1 => {
+                let Some(to) = &request.candidate else { continue };
+                world.checks.failovers.insert((led.0, to.clone()));
+                give_up_what_lacks(world, to);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The operator names this member while none leads: the commits that it lacks are given up, and at its
+/// grant those, too, that a host has acknowledged since, in the moment in which it woke.
+pub fn give_up_what_lacks(world: &mut World, name: &str) {
+    let named = world.hosts.iter().find(|host| host.name == name);
+    let wal = named.and_then(|host| host.postgres.cluster()).map(|cluster| &cluster.wal);
+    world.client.protect_only(|commit| wal.is_some_and(|wal| commit.is_in(wal)));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::plan::Plan;
+    use surus_pure::cluster::state::{Decision, Purpose};
+
+    /// A setting that changes just behind a grant is often applied with it.
+    #[test]
+    fn a_grant_is_judged_by_the_limit_in_force_before_it() {
+        let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());
+        let grant = Command::Grant {
+            epoch: 4,
+            holder: 100,
+            ttl_ms: 3_000,
+            purpose: Purpose::Lead,
+            decision: Decision { epoch: 4, winner: None, reason, verdicts, at },
+            timeline: 0,
+            copy: None,
+            config_version: None,
+        };
+        let lowered = Command::PatchConfig { patch: json!({"maximum_lag_on_failover": 960}) };
+        let mut world = World::new(Plan::quiet(1, 3));
+        let mut judged_by = |commands: [&Command; 2]| {
+            let applied = |command: &Command| {
+                let command = Box::new(command.clone());
+                Output::Event(ConsensusEvent::Applied { index: 9, command })
+            };
+            note(&mut world, (3, false, 1_048_576), &commands.map(applied));
+            world.checks.lag_max
+        };
+        assert_eq!(judged_by([&grant, &lowered]), 1_048_576);
+        assert_eq!(judged_by([&lowered, &grant]), 960);
+    }
+}

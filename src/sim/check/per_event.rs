@@ -1,0 +1,122 @@
+//! The promises that can be judged at any instant, and those that a new entry of the log calls for.
+use super::liveness::flow_termination;
+use super::safety::{
+    durability, leader_completeness, second_primary, single_bootstrap, single_writer,
+    state_agreement, watchdog_reset,
+};
+use super::{Violation, operator_overrides};
+use crate::engine::world::{World, newest};
+use crate::model::host::Host;
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::SynchronousMode;
+
+/// True when time alone may have changed what is judged since the last time: a host that was suspended has
+/// just gone on, and its PostgreSQL counts as writable again; or a second primary has to be named in time.
+pub fn is_time_to_judge(world: &World) -> bool {
+    let wakes = |host: &Host| host.guard.waking_until > world.checks.judged_at;
+    !world.checks.unnamed.is_empty() || world.hosts.iter().any(wakes)
+}
+
+/// Checks every promise that can be judged at any instant.
+///
+/// # Errors
+/// The first promise that was broken since the last check.
+pub fn check(world: &mut World) -> Result<(), Violation> {
+    world.checks.judged_at = world.ctx.now;
+    watch_log(world);
+    let findings = [
+        ("P1", state_agreement::same_everywhere(world)),
+        ("P1", single_writer::one_commits(world)),
+        ("P1", single_writer::one_site_commits(world)),
+        ("P3", single_bootstrap::copies_of_remote(world)),
+        ("P1", single_writer::lease_outlives_guard(world).filter(|_| !has_failsafe(world))),
+        ("P5", flow_termination::something_works(&world.hosts)),
+        ("I-PA", second_primary::is_named(world)),
+    ];
+    findings.into_iter().for_each(|(promise, finding)| world.checks.note(promise, finding));
+    world.checks.end_event()
+}
+
+/// Follows the newest applied entry; nodes apply the same entries, so one of them is enough.
+fn watch_log(world: &mut World) {
+    let newest = newest(&world.hosts).filter(|core| core.cluster().applied > world.checks.applied);
+    let Some(core) = newest else { return };
+    let is_synchronous = core.dynamic().synchronous_mode != SynchronousMode::Off;
+    let state = core.cluster().clone();
+    let checks = &mut world.checks;
+    let granted = state.lease.clone().filter(|_| state.epoch > checks.epoch);
+    let lease = state.lease.as_ref().map(|lease| lease.epoch);
+    let ended = checks.lease.filter(|epoch| lease != Some(*epoch));
+    (checks.applied, checks.epoch, checks.lease) = (state.applied, state.epoch, lease);
+    if !is_synchronous {
+        // From now on an asynchronous member may lead.
+        world.client.protect_nothing();
+    }
+    match state.sync.is_some() && is_synchronous {
+        true => checks.synchronous_epochs.insert(state.epoch),
+        false => checks.synchronous_epochs.remove(&state.epoch),
+    };
+    // A leader that went on by promises may write until the next one takes its lease up.
+    let goes_on = has_failsafe(world);
+    if let Some(epoch) = ended {
+        let finding = single_writer::lease_ended(world, epoch).filter(|_| !goes_on);
+        world.checks.note("P1", finding);
+        let finding = leader_completeness::lease_ended(world);
+        world.checks.note("P2", finding);
+    }
+    single_bootstrap::identity(&mut world.checks, state.system_identifier());
+    match state.sync.as_ref().map_or(0, |sync| sync.quorum as usize) {
+        0 => durability::synchronous_set(world, synchronous_set(&state)),
+        quorum => durability::synchronous_quorum(world, synchronous_set(&state), quorum),
+    }
+    if let Some(lease) = granted {
+        let finding = single_writer::granted(world, lease.holder, lease.epoch).filter(|_| !goes_on);
+        world.checks.note("P1", finding);
+        let finding = watchdog_reset::granted(world, &lease).filter(|_| !goes_on);
+        world.checks.note("I-WD", finding);
+        if is_by_hand(world, &state) {
+            operator_overrides::give_up_what_lacks(
+                world,
+                state.name_of(lease.holder).unwrap_or_default(),
+            );
+        } else if state.standby.is_none() {
+            let finding = durability::lag(world, &lease);
+            world.checks.note("P2", finding);
+        }
+    }
+    state_agreement::reached(&mut world.checks, state);
+}
+
+/// True while a leader may go on without an arbiter. That no two write is judged all the same.
+fn has_failsafe(world: &World) -> bool {
+    newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some())
+}
+
+/// The names and copies that the log has as synchronous.
+fn synchronous_set(state: &ClusterState) -> Vec<(String, Option<u64>)> {
+    let Some(sync) = &state.sync else { return Vec::new() };
+    let named = |name: &String| (name.clone(), sync.copies.get(name).copied());
+    sync.sync_standby.iter().map(named).collect()
+}
+
+/// True when an operator named the new leader while no lease was in force.
+fn is_by_hand(world: &World, state: &ClusterState) -> bool {
+    let winner = state.lease.as_ref().and_then(|lease| state.name_of(lease.holder));
+    let before = state.epoch.saturating_sub(1);
+    winner.is_some_and(|name| world.checks.failovers.contains(&(before, name.to_owned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Plan;
+
+    /// Else it could be named too late between two events that change something, and that would be overlooked.
+    #[test]
+    fn every_event_is_judged_while_a_second_primary_is_unnamed() {
+        let mut world = World::new(Plan::quiet(1, 3));
+        assert!(!is_time_to_judge(&world));
+        world.checks.unnamed.insert((0, 1), 0);
+        assert!(is_time_to_judge(&world));
+    }
+}

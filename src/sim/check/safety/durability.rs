@@ -1,0 +1,162 @@
+//! P2: in synchronous mode nothing acknowledged is ever lost; in asynchronous mode the loss is
+//! counted.
+use crate::engine::world::World;
+use crate::model::client::Commit;
+use crate::model::host::Host;
+use crate::postgres::wal::{RECORD_BYTES, Wal, lsn_of};
+use surus_pure::cluster::failover::last_leader::LastLeader;
+use surus_pure::cluster::state::{Lease, Purpose};
+use surus_pure::consensus::Consensus;
+
+/// The log says that all but `quorum` of these standbys hold each acknowledged commit. Where another
+/// copy lies by now, it cannot be counted on.
+pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, quorum: usize) {
+    let known = std::mem::replace(&mut world.checks.synchronous, names.clone());
+    if known == names {
+        return;
+    }
+    let copies = names.iter().filter_map(|(name, copy)| {
+        let host = world.hosts.iter().find(|host| host.name == *name)?;
+        let cluster = host.postgres.cluster()?;
+        copy.is_none_or(|copy| copy == cluster.copy).then_some(&cluster.wal)
+    });
+    let copies: Vec<_> = copies.collect();
+    let enough = names.len() - quorum.min(names.len());
+    let held = |commit: &Commit| copies.iter().filter(|wal| commit.is_in(wal)).count();
+    let gone = names.len() - copies.len();
+    let lacks = |commit: &&Commit| commit.protected && held(commit) + gone < enough;
+    if let Some(commit) = world.client.commits.iter().find(lacks) {
+        let held = held(commit);
+        let what = format!("{held} of {names:?} hold {commit:?}, and all but {quorum} should");
+        world.checks.broken("P2", what);
+    }
+}
+
+/// The log names these as synchronous: a new one among them may be chosen from now on, so it must hold
+/// everything that was acknowledged. Where another copy lies there by now, it cannot be chosen.
+pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
+    let known = std::mem::replace(&mut world.checks.synchronous, names.clone());
+    for (name, copy) in names.iter().filter(|named| !known.contains(named)) {
+        let Some(host) = world.hosts.iter().find(|host| host.name == *name) else { continue };
+        let cluster = host.postgres.cluster();
+        let cluster = cluster.filter(|c| copy.is_none_or(|copy| copy == c.copy));
+        let Some(wal) = cluster.map(|cluster| &cluster.wal) else { continue };
+        let lacks = |commit: &&Commit| commit.protected && !commit.is_in(wal);
+        let lacks: Vec<_> = world.client.commits.iter().filter(lacks).collect();
+        if let Some(first) = lacks.first() {
+            let what = format!(
+                "{name} (at {}) may be chosen and lacks {} acknowledged commits: {first:?}",
+                wal.len(),
+                lacks.len()
+            );
+            return world.checks.broken("P2", what);
+        }
+    }
+}
+
+/// The newest arbiter granted a lease: of the commits that clients were told of, up to where it had heard
+/// the last leader to be, no more may be missing there than the operator allows. Commits, not
+/// positions: those of two timelines cannot be compared. Where the winner has since been given another
+/// cluster's data, that is refused.
+pub fn lag(world: &World, lease: &Lease) -> Option<String> {
+    let arbiters = world.hosts.iter().filter_map(|host| {
+        let daemon = host.daemon.as_ref()?;
+        Some((daemon.core.group().filter(|group| group.is_leader())?.term(), daemon))
+    });
+    let (_, arbiter) = arbiters.max_by_key(|(term, _)| *term)?;
+    let lag_max = world.checks.lag_max;
+    let ours = |host: &&Host| host.raft_id == lease.holder && world.is_of_this_cluster(host);
+    let winner = world.hosts.iter().find(ours);
+    let wal = &winner.and_then(|host| host.postgres.cluster())?.wal;
+    let (epoch, position) = arbiter.leader_at;
+    let heard =
+        |c: &&Commit| c.epoch < epoch || c.epoch == epoch && lsn_of(c.index + 1) <= position;
+    let gone = world.client.commits.iter().filter(heard).filter(|commit| !commit.is_in(wal));
+    let gone = gone.count() as u64 * RECORD_BYTES;
+    (lease.purpose == Purpose::Lead && gone > lag_max).then(|| {
+        let epoch = lease.epoch;
+        format!(
+            "epoch {epoch} went to a member that lacks {gone} bytes of acknowledged commits, and \
+             {lag_max} are allowed"
+        )
+    })
+}
+
+/// A leader that writes, as a node was told of it.
+pub struct LeaderHeard {
+    /// Its identity in Raft.
+    pub id: u64,
+    /// The number of the facts that say so.
+    pub serial: u64,
+    /// Its lease, and how far it is.
+    pub leader: LastLeader,
+    /// The last entry of the log that the node had applied by then.
+    pub applied: u64,
+}
+
+/// A node was told how far the leader is: it remembers that, as it may be the next arbiter, whether its own log says yet
+/// that this leader writes or not. Facts that were not taken, or that an entry applied since has made void, do not count.
+pub fn forgotten(core: &Consensus, heard: &LeaderHeard) -> Option<String> {
+    let (cluster, known, leader) = (core.cluster(), core.last_leader(), heard.leader);
+    let is_taken = core.heard().get(&heard.id).is_some_and(|now| now.facts.serial == heard.serial);
+    let counts = is_taken && cluster.applied == heard.applied && leader.on >= cluster.binds_from;
+    let is_same = (known.epoch, known.on) == (leader.epoch, leader.on);
+    let lacks = known.epoch < leader.epoch || is_same && known.at < leader.at;
+    (counts && lacks).then(|| format!("{leader:?} was heard, and {known:?} is remembered"))
+}
+
+/// A node has acknowledged a protected commit: no other may lead already, without it.
+pub fn acknowledged(world: &World, at: usize) -> Option<String> {
+    let last = world.client.commits.last()?;
+    let lacks = |host: &&Host| {
+        let wal = host.postgres.cluster().map(|cluster| &cluster.wal);
+        host.at != at && world.may_commit(host) && wal.is_some_and(|wal| !last.is_in(wal))
+    };
+    let leader = world.hosts.iter().find(lacks)?;
+    let (old, new) = (&world.hosts[at].name, &leader.name);
+    Some(format!("{old} acknowledged commit {} while {new} leads without it", last.id))
+}
+
+/// A PostgreSQL becomes writable now: everything that was acknowledged must be in its history. Where a person has
+/// promoted it past Surus, that is judged when Surus leads with it.
+pub fn promoted(world: &mut World, at: usize) {
+    let host = &world.hosts[at];
+    if host.postgres.is_made_by_hand() {
+        return;
+    }
+    let Some(wal) = host.postgres.cluster().map(|cluster| &cluster.wal) else { return };
+    let commits = &mut world.client.commits;
+    if world.ctx.now < host.guard.waking_until {
+        // It goes on where it was suspended, and its guard stops it. Its grant had given up what it
+        // lacked of earlier leaders.
+        let epoch = host.guard.epoch().unwrap_or(0);
+        commits.retain(|commit| commit.protected || commit.epoch >= epoch || commit.is_in(wal));
+        return;
+    }
+    let missing = take_missing(commits, wal);
+    world.checks.promotions += 1;
+    world.checks.lost_commits.extend(missing.iter().cloned());
+    if let Some(lost) = missing.iter().find(|commit| commit.protected) {
+        let (name, old) = (&host.name, &world.hosts[lost.node].name);
+        let what = format!(
+            "{name} leads without commit {}, which {old} acknowledged at {} under epoch {}",
+            lost.id, lost.at, lost.epoch
+        );
+        world.checks.broken("P2", what);
+    }
+}
+
+/// A member is back and reports how many of its commits the leader lacks: no lost one that its WAL has may be left out.
+pub fn counted(world: &World, (ours, leader): (&Wal, &Wal), reported: u64) -> Option<String> {
+    let is_there = |commit: &&Commit| commit.is_in(ours) && !commit.is_in(leader);
+    let lost = world.checks.lost_commits.iter().filter(is_there).count() as u64;
+    (reported < lost)
+        .then(|| format!("{lost} acknowledged commits are lost, and {reported} are reported"))
+}
+
+/// Takes out the commits that this history lacks.
+fn take_missing(commits: &mut Vec<Commit>, wal: &Wal) -> Vec<Commit> {
+    let (kept, missing) = std::mem::take(commits).into_iter().partition(|c| c.is_in(wal));
+    *commits = kept;
+    missing
+}

@@ -1,0 +1,65 @@
+//! I-FS: a member's promise to a leader without an arbiter outlives the member's daemon, and a power cut.
+//!
+//! After a restart the record on the disk is all that is known of it. So that lies there before the answer leaves, and
+//! for as long as the leader may count on the answer.
+use crate::check::Checks;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::lease::Promise;
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::message::PeerMessage;
+
+/// A message leaves at this time of the host's clock. One with a promise counts from now on.
+pub fn message_leaves(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
+    let PeerMessage::Promised { epoch, ttl_ms, .. } = *message else { return };
+    let until = local + ttl_ms;
+    checks.promises.insert(host.raft_id, (Promise { epoch, ttl_ms }, until));
+    record_lies_there(checks, host, &host.disk.founding_record, local);
+}
+
+/// This record lies on the host's disk from now on. A promise to a later leader stands for those before it.
+pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingRecord, local: Millis) {
+    let Some((given, until)) = checks.promises.get(&host.raft_id).copied() else { return };
+    let covers = |kept: &Promise| {
+        kept.epoch > given.epoch || kept.epoch == given.epoch && kept.ttl_ms >= given.ttl_ms
+    };
+    if local < until && !record.promise.as_ref().is_some_and(covers) {
+        let (name, epoch, more) = (&host.name, given.epoch, until - local);
+        let what = format!(
+            "the leader of epoch {epoch} counts on {name} for {more} ms, and a restart would forget that"
+        );
+        checks.broken("I-FS", what);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::rng::Rng;
+    use crate::plan::Plan;
+
+    fn kept(epoch: u64, ttl_ms: Millis) -> FoundingRecord {
+        let promise = Some(Promise { epoch, ttl_ms });
+        FoundingRecord { promise, ..FoundingRecord::default() }
+    }
+
+    #[test]
+    fn a_promise_that_a_restart_would_forget_is_told() {
+        let mut host = Host::new(0, &Plan::quiet(1, 1), &mut Rng::new(1));
+        let mut checks = Checks::default();
+        let message = PeerMessage::Promised { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 2_000 };
+        message_leaves(&mut checks, &host, &message, 1_000);
+        assert!(checks.end_event().is_err(), "nothing lies on the disk");
+        host.disk.founding_record = kept(4, 2_000);
+        message_leaves(&mut checks, &host, &message, 1_000);
+        assert_eq!(checks.end_event(), Ok(()));
+        let mut breaks = |record: &FoundingRecord, local| {
+            record_lies_there(&mut checks, &host, record, local);
+            checks.end_event().is_err()
+        };
+        let nothing = FoundingRecord::default();
+        assert!(breaks(&nothing, 2_999) && !breaks(&nothing, 3_000), "it is over");
+        assert!(breaks(&kept(4, 1_000), 1_500) && breaks(&kept(3, 2_000), 1_500));
+        assert!(!breaks(&kept(5, 1_000), 1_500), "another leads by now");
+    }
+}

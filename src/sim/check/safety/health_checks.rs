@@ -1,0 +1,79 @@
+//! P1 and P7 as load balancers see them: they write where `GET /primary` is answered with 200, and read where
+//! `GET /replica` is.
+use crate::check::steady_state::is_next_second;
+use crate::driver::rest::status;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
+
+/// The time for which a node may say what its last poll has found, in ms, unless polls are slow.
+const OUTDATED_MS: Millis = 1_500;
+
+/// More nodes than one say that clients may write there.
+pub fn two_primaries(world: &mut World) -> Option<String> {
+    let now = world.ctx.now;
+    let leads = |host: &&Host| leads_by_its_facts(world, host);
+    let leaders: Vec<&Host> = world.hosts.iter().filter(leads).collect();
+    let says_so = |host: &&&Host| status(host, "/primary", host.local(&world.ctx)) == Some(200);
+    let are_two = leaders.len() > 1 && leaders.iter().filter(says_so).count() > 1;
+    let names: Vec<String> = leaders.iter().map(|host| host.name.clone()).collect();
+    let at_most = OUTDATED_MS + 2 * world.ctx.plan.look_ms_max;
+    let lasts = world.checks.lasted("two primaries", are_two, now);
+    (lasts > at_most).then(|| format!("{names:?} answer GET /primary with 200 at once"))
+}
+
+/// By its own log and its last poll; that is cheap to know.
+fn leads_by_its_facts(world: &World, host: &Host) -> bool {
+    let answers = !host.frozen && !world.network.is_asleep(host.at);
+    host.daemon.as_ref().filter(|_| answers).is_some_and(|daemon| {
+        let lease = daemon.core.cluster().lease.as_ref();
+        let writes = daemon.published.as_deref().is_some_and(Facts::is_writable);
+        writes && lease.is_some_and(|lease| lease.holder == host.raft_id)
+    })
+}
+
+/// A node of a settled cluster that sends clients away.
+pub fn sends_clients_away(world: &World) -> Option<String> {
+    let now = world.ctx.now;
+    let is_due = is_next_second(now) && world.checks.calm.is_settled(now);
+    let state = world.checks.state.as_ref().filter(|_| is_due)?;
+    let holder = state.lease.as_ref()?.holder;
+    let mut hosts = world.hosts.iter().filter(|host| !host.member.witness);
+    hosts.find_map(|host| {
+        let path = if host.raft_id == holder { "/primary" } else { "/replica" };
+        let code = status(host, path, host.local(&world.ctx)).filter(|code| *code != 200)?;
+        Some(format!("{} answers GET {path} with {code}, and all is well", host.name))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::steady_state::Calm;
+    use crate::driver::monitor::poll_at_once;
+    use crate::testing::quiet_cluster;
+
+    /// The leader of another cluster stands in for the second one.
+    #[test]
+    fn two_nodes_that_pass_for_the_primary_are_told() {
+        let (mut world, leader) = quiet_cluster();
+        assert_eq!(two_primaries(&mut world), None);
+        let other = quiet_cluster().0.hosts.remove(leader);
+        world.hosts.push(other);
+        assert_eq!(two_primaries(&mut world), None, "the one may not know yet");
+        world.ctx.now += OUTDATED_MS + 1;
+        assert!(two_primaries(&mut world).is_some());
+    }
+
+    #[test]
+    fn a_leader_that_load_balancers_do_not_find_is_told() {
+        let (mut world, leader) = quiet_cluster();
+        world.checks.calm = Calm { disturbed_at: 0, well_since: Some(0) };
+        world.ctx.now = 30_050;
+        assert_eq!(sends_clients_away(&world), None);
+        world.hosts[leader].postgres.end(true);
+        poll_at_once(&mut world, leader, 0);
+        assert!(sends_clients_away(&world).is_some());
+    }
+}

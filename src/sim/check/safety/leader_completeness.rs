@@ -1,0 +1,107 @@
+//! I-QC-2, a sharper form of P2: a leader that is chosen now has every commit that may not be lost, whichever members
+//! answer.
+//!
+//! A run shows the answers of one moment only. So every set of members is asked about when a lease has ended, and while
+//! one is in force as soon as fewer standbys have a commit than the log says.
+use crate::driver::facts;
+use crate::engine::world::{World, newest};
+use crate::model::client::Commit;
+use crate::model::host::Host;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::state::{ClusterState, Sync};
+
+/// Members of a cluster at most in which every set of them is asked about.
+const MEMBERS_MAX: usize = 9;
+
+/// A member whose daemon can answer the arbiter.
+struct Member<'a> {
+    id: RaftId,
+    /// Its answer.
+    facts: Facts,
+    /// A commit that may not be lost, and that it lacks.
+    lacks: Option<&'a Commit>,
+}
+
+/// The log has ended a lease: the next leader may be chosen from now on.
+pub fn lease_ended(world: &World) -> Option<String> {
+    let cluster = newest(&world.hosts)?.cluster();
+    if cluster.lease.is_none() { lacks_a_commit(world) } else { None }
+}
+
+/// A leader that waits for standbys has just acknowledged a protected commit. Only where too few of them have it can
+/// one be chosen without it.
+pub fn acknowledged(world: &World, at: usize) -> Option<String> {
+    let last = world.client.commits.last().filter(|commit| commit.node == at)?;
+    let state = world.checks.state.as_ref()?;
+    let lease = state.lease.as_ref().filter(|lease| lease.epoch == last.epoch)?;
+    let sync = state.sync.as_ref().filter(|_| lease.holder == world.hosts[at].raft_id)?;
+    let have = sync.sync_standby.iter().filter(|name| may_have(world, sync, name, last)).count();
+    if have + sync.quorum as usize >= sync.sync_standby.len() {
+        return None;
+    }
+    lacks_a_commit(world)
+}
+
+/// False for a standby that lacks the commit. Another copy under its name is not counted on.
+fn may_have(world: &World, sync: &Sync, name: &str, commit: &Commit) -> bool {
+    let host = world.hosts.iter().find(|host| host.name == name);
+    let copy = host.and_then(|host| host.postgres.cluster());
+    let known = sync.copies.get(name);
+    let copy = copy.filter(|copy| known.is_none_or(|known| *known == copy.copy));
+    copy.is_none_or(|copy| commit.is_in(&copy.wal))
+}
+
+/// The first member that would be chosen by the answers of some, and lacks a protected commit.
+fn lacks_a_commit(world: &World) -> Option<String> {
+    let core =
+        newest(&world.hosts).filter(|core| core.cluster().applied >= world.checks.applied)?;
+    if !is_judged(world, core.cluster()) {
+        return None;
+    }
+    let members = members(world);
+    if members.len() > MEMBERS_MAX || members.iter().all(|member| member.lacks.is_none()) {
+        return None;
+    }
+    let place = |id: RaftId| members.iter().position(|member| member.id == id);
+    // Each bit of the number is the answer of one member.
+    (1..1_u32 << members.len()).find_map(|answers| {
+        let has_answered = |at: &usize| answers >> at & 1 == 1;
+        let fresh = |id: RaftId| Some(&members[place(id).filter(has_answered)?].facts);
+        let chosen = &members[place(core.next_leader(fresh)?)?];
+        let (name, commit) = (&chosen.facts.name, chosen.lacks?.id);
+        let others = (0..members.len()).filter(has_answered).map(|at| &members[at].facts.name);
+        let others: Vec<&String> = others.collect();
+        Some(format!("{name} would lead if {others:?} answered, and lacks commit {commit}"))
+    })
+}
+
+/// False where other rules hold: an order or a lost disk may cost commits, those of another site are its own, and in a
+/// pause, in failsafe mode and on a host that has just woken a server may write beside the leader.
+fn is_judged(world: &World, cluster: &ClusterState) -> bool {
+    let writes_beside =
+        |host: &Host| host.postgres.is_made_by_hand() || world.ctx.now < host.guard.waking_until;
+    let is_given_up = cluster.failover.is_some() || world.checks.disks_lost > 0;
+    let follows = world.ctx.plan.standby || cluster.standby.is_some();
+    let is_kept = cluster.is_paused() || cluster.failsafe.is_some();
+    let is_exempt = is_given_up || follows || is_kept || world.hosts.iter().any(writes_beside);
+    cluster.sync.is_some() && !is_exempt
+}
+
+fn members(world: &World) -> Vec<Member<'_>> {
+    let answers =
+        |host: &&Host| host.daemon.is_some() && !host.frozen && !world.network.is_asleep(host.at);
+    let member = |host: &Host| {
+        let sql = facts::sql(host, &world.ctx);
+        let lacks = sql.as_ref().and_then(|_| lacks(world, host));
+        let facts = facts::of(host, sql, &world.remote, &world.ctx);
+        Member { id: host.raft_id, facts, lacks }
+    };
+    world.hosts.iter().filter(answers).map(member).collect()
+}
+
+fn lacks<'a>(world: &'a World, host: &Host) -> Option<&'a Commit> {
+    let wal = host.postgres.cluster().map(|cluster| &cluster.wal);
+    let is_missing = |commit: &&Commit| wal.is_none_or(|wal| !commit.is_in(wal));
+    world.client.commits.iter().rev().filter(|commit| commit.protected).find(is_missing)
+}

@@ -1,0 +1,56 @@
+//! I-SL, of logical slots: a consumer gets every change or has to begin anew, and that only where another member led
+//! meanwhile; and no copy of its slot holds WAL for ever.
+use crate::model::consumer::Consumer;
+use crate::model::host::Host;
+use crate::postgres::slots::LogicalSlot;
+use crate::postgres::wal::{Wal, lsn_of};
+use surus_pure::postgres::wal::lsn::Lsn;
+
+/// A change that the consumer would never get by this slot.
+pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -> Option<String> {
+    let is_missing = |at: &usize| wal.id(*at).is_some_and(|id| !consumer.has(id));
+    let at = (0..slot.confirmed).find(is_missing)?;
+    let confirmed = slot.confirmed;
+    Some(format!("the slot {name} begins behind record {confirmed}, and its consumer lacks {at}"))
+}
+
+/// The slot is gone from the leader of this epoch, though no other member had a lease since its consumer read here.
+pub fn given_up(consumer: &Consumer, name: &str, (host, epoch): (&Host, u64)) -> Option<String> {
+    let (from, then) = consumer.served_by?;
+    (from == host.at && epoch <= then + 1)
+        .then(|| format!("{} leads again, and has given its slot {name} up", host.name))
+}
+
+/// A copy that a round has left behind the leader's slot, though its replica has the WAL up to there.
+pub fn stands_still(host: &Host, replayed: Lsn) -> Option<String> {
+    let core = &host.daemon.as_ref()?.core;
+    let leader = core.cluster().lease.as_ref()?.holder;
+    let theirs = core.heard().get(&leader)?.facts.sql.as_ref().filter(|sql| !sql.in_recovery)?;
+    let copies = &host.postgres.cluster()?.slots.logical;
+    copies.iter().find_map(|(name, copy)| {
+        let slot = theirs.slots.iter().find(|slot| slot.name == *name)?;
+        let to = slot.confirmed_flush_lsn.min(replayed);
+        (lsn_of(copy.confirmed) < to)
+            .then(|| format!("{} leaves its copy of {name} at {copy:?}, before {to}", host.name))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use surus_pure::config::Decoding;
+
+    #[test]
+    fn a_slot_ahead_of_its_consumer_is_told() {
+        let mut wal = Wal::default();
+        (0..9).for_each(|id| wal.push(1, id));
+        let of = Decoding { database: String::new(), plugin: String::new() };
+        let at = |confirmed| LogicalSlot { of: of.clone(), confirmed };
+        let mut consumer = Consumer::default();
+        consumer.begin(&at(3), &wal);
+        consumer.read(&mut at(3), &wal, 5);
+        let skips = |slot: LogicalSlot| skipped(&consumer, "cdc", &slot, &wal).is_some();
+        assert!(!skips(at(2)), "it gets some once more");
+        assert!(!skips(at(5)) && skips(at(6)));
+    }
+}

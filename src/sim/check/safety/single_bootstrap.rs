@@ -1,0 +1,65 @@
+//! P3: a scope is founded once and initialised at most once.
+use crate::check::Checks;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use surus_pure::consensus::membership::founding::FoundingRecord;
+
+/// A node writes a new founding record. A vote is given once: it moves only from oneself to a lower
+/// address, or away from a founder that stands behind another one, so that it can never found. And a
+/// scope has one cluster.
+pub fn founding_record(world: &mut World, at: usize, record: &FoundingRecord) {
+    if let Some(what) = moved_vote(&world.hosts, at, record) {
+        world.checks.broken("P3", what);
+    }
+    let Some(id) = &record.cluster_id else { return };
+    let known = world.checks.cluster_id.get_or_insert_with(|| id.clone()).clone();
+    if known != *id {
+        let what = format!("n{at} belongs to the cluster {id}, others to {known}");
+        world.checks.broken("P3", what);
+    }
+}
+
+fn moved_vote(hosts: &[Host], at: usize, record: &FoundingRecord) -> Option<String> {
+    let before = hosts[at].disk.founding_record.voted_for?;
+    let now = record.voted_for.filter(|now| *now != before)?;
+    let founder = hosts.iter().find(|host| host.raft_id == before)?;
+    let stands_for_itself =
+        founder.at != at && founder.disk.founding_record.voted_for == Some(before);
+    stands_for_itself.then(|| format!("n{at} promised to let {before} found, and now {now}"))
+}
+
+/// Every copy in a standby cluster is one of the other site's.
+pub fn copies_of_remote(world: &World) -> Option<String> {
+    if !world.ctx.plan.standby {
+        return None;
+    }
+    let is_foreign = |host: &&Host| {
+        let cluster = host.postgres.cluster();
+        cluster.is_some_and(|cluster| cluster.system_identifier != world.remote.system_identifier)
+    };
+    let host = world.hosts.iter().find(is_foreign)?;
+    Some(format!("{} copied a stranger", host.name))
+}
+
+/// A node is about to publish the cluster that it made: every step of its creation is done.
+pub fn published(checks: &mut Checks, host: &Host) {
+    let cluster = host.postgres.cluster();
+    let whole = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
+    if !whole {
+        let what = format!("{} publishes {cluster:?}, which is not complete", host.name);
+        checks.broken("P3", what);
+    }
+}
+
+/// The log says which cluster this is: it says so once.
+pub fn identity(checks: &mut Checks, identity: Option<&str>) {
+    let identity: Option<u64> = identity.and_then(|text| text.parse().ok());
+    match (checks.identity, identity) {
+        (None, new) => checks.identity = new,
+        (Some(old), new) if new != Some(old) => {
+            let what = format!("the cluster was {old} and is now {new:?}");
+            checks.broken("P3", what);
+        }
+        (Some(_), _) => {}
+    }
+}

@@ -1,0 +1,232 @@
+//! I-SL: WAL that a slot holds for its client is there at the next leader, too, and none is held
+//! without a client.
+//!
+//! A slot that is not in use is moved by the housekeeping alone, so each of its rounds is judged,
+//! on every node that may lead: no story has to lose its leader at the right moment. The needs
+//! of a client follow from its own history, not from what other nodes have heard of it.
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::engine::world::World;
+use crate::model::host::Host;
+use crate::postgres::slots::Slots;
+use crate::postgres::wal::lsn_of;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::Slot;
+use surus_pure::cluster::slots::holds;
+use surus_pure::cluster::state::CopyId;
+use surus_pure::node::slots::Node;
+use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::wal::lsn::Lsn;
+
+/// One round of the housekeeping, before anything is done.
+pub struct Round<'a> {
+    /// The facts by which the node decides.
+    pub node: Node<'a>,
+    /// The slots as they are.
+    pub slots: &'a Slots,
+    /// The end of the WAL.
+    pub end: Lsn,
+    /// The position behind which each client needs WAL, by the name of its slot; see [`needs`].
+    pub needs: &'a BTreeMap<String, Lsn>,
+    /// The host's clock, in ms.
+    pub now: Millis,
+}
+
+/// A condition that a slot meets after a round.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Rule {
+    /// It is there.
+    Stays,
+    /// It holds all WAL behind this position: its client has no more.
+    Holds(Lsn),
+    /// It holds none before this position, unless it is in use: its client has that.
+    Frees(Lsn),
+    /// It is gone, unless it is in use.
+    Goes,
+}
+
+/// The position behind which each client needs the WAL of this node, by the name of its slot. A
+/// member is left out whose history has parted from this one, or whose copy is not the one that was
+/// heard of here.
+pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
+    let mut needs = BTreeMap::new();
+    let host = &world.hosts[at];
+    let (Some(daemon), Some(ours)) = (&host.daemon, host.postgres.cluster()) else { return needs };
+    let heard = daemon.core.heard();
+    let is_heard_of = |other: &Host, copy: CopyId| {
+        heard.values().any(|heard| heard.facts.name == other.name && heard.facts.copy == copy)
+    };
+    for other in world.hosts.iter().filter(|other| other.at != at) {
+        let Some(theirs) = other.postgres.cluster() else { continue };
+        let same = theirs.system_identifier == ours.system_identifier;
+        if same && theirs.wal.agrees(&ours.wal) && is_heard_of(other, theirs.copy) {
+            let both = theirs.wal.len().min(ours.wal.len());
+            needs.insert(slot_name(&other.name), lsn_of(both));
+        }
+    }
+    let archived = world.client.archived.filter(|(index, id)| ours.wal.has(*index, *id));
+    for slot in &daemon.core.dynamic().permanent_slots {
+        needs.extend(archived.map(|(index, _)| (slot.name.clone(), lsn_of(index + 1))));
+    }
+    needs
+}
+
+/// The rules for the slots after this round; `unclaimed` are those that no client claims, and since
+/// when.
+pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec<(String, Rule)> {
+    let clients = clients(&round.node);
+    count_unclaimed(round, &clients, unclaimed);
+    if round.node.never_leads {
+        return Vec::new();
+    }
+    let names: BTreeSet<&String> = round.slots.all.keys().chain(clients.keys()).collect();
+    let mut rules = Vec::new();
+    for name in names {
+        let ttl_ms = round.node.dynamic.member_slots_ttl_ms;
+        let is_over = unclaimed.get(name).is_some_and(|since| round.now >= since + ttl_ms);
+        let of = match is_over {
+            true => vec![Rule::Goes],
+            false => round.rules_of(name, clients.get(name).copied()),
+        };
+        rules.extend(of.into_iter().map(|rule| (name.clone(), rule)));
+    }
+    rules
+}
+
+/// The first rule that does not hold for the slots after the round.
+pub fn broken(rules: &[(String, Rule)], slots: &Slots) -> Option<String> {
+    rules.iter().find_map(|(name, rule)| {
+        let slot = slots.all.get(name);
+        let idle = slot.filter(|slot| !slot.active);
+        let holds = match rule {
+            Rule::Stays => slot.is_some(),
+            Rule::Holds(from) => slot.is_none_or(|slot| slot.restart_lsn <= *from),
+            Rule::Frees(until) => idle.is_none_or(|slot| slot.restart_lsn >= *until),
+            Rule::Goes => idle.is_none(),
+        };
+        (!holds)
+            .then(|| format!("a round has left its slot {name} as {slot:?}: {rule:?} is wanted"))
+    })
+}
+
+impl Round<'_> {
+    fn leads(&self) -> bool {
+        let follows_remote = self.node.dynamic.standby_cluster.is_some();
+        self.node.holds_lease && (!self.node.sql.in_recovery || follows_remote)
+    }
+
+    /// The rules for a slot whose time is not over; `is_heard`: as [`clients`] has its client.
+    fn rules_of(&self, name: &str, is_heard: Option<bool>) -> Vec<Rule> {
+        let (node, slot) = (&self.node, self.slots.all.get(name));
+        let shown = named(&node.sql.slots, name);
+        // On a replica the leader's slot is the measure; without a leader nothing is done.
+        let leaders = match self.leads() {
+            true => Some(shown),
+            false => self.leaders_slots().map(|slots| named(slots, name)),
+        };
+        let mut rules = Vec::new();
+        let is_due = is_heard == Some(true) && shown.is_none() && leaders.is_some();
+        let may_go = is_heard == Some(false) && leaders == Some(None) && !node.cluster.is_paused();
+        if is_due || slot.is_some() && !may_go {
+            rules.push(Rule::Stays);
+        }
+        if let (Some(need), Some(slot)) = (self.needs.get(name), slot) {
+            let has = |at: Lsn| at <= *need;
+            let leader_has = leaders.is_none_or(|slot| slot.is_some_and(|s| has(s.restart_lsn)));
+            // Behind a checkpoint that the decision does not know of, a slot may have to begin
+            // later.
+            let is_known = self.slots.redo_lsn == node.sql.redo_lsn;
+            if has(slot.restart_lsn) && leader_has && is_known {
+                rules.push(Rule::Holds(*need));
+            }
+        }
+        let free = match self.leads() {
+            true => self.received(name),
+            false => leaders.flatten().map(|slot| slot.restart_lsn.min(node.sql.replay_lsn)),
+        };
+        let held = shown.filter(|slot| is_heard.is_some() && !slot.active);
+        if let (Some(free), Some(held)) = (free, held)
+            && free > held.restart_lsn
+        {
+            rules.push(Rule::Frees(free.min(self.end)));
+        }
+        rules
+    }
+
+    fn leaders_slots(&self) -> Option<&[Slot]> {
+        let leader = self.node.cluster.lease.as_ref()?.holder;
+        let sql = self.node.heard.get(&leader)?.sql.as_ref()?;
+        Some(&sql.slots)
+    }
+
+    /// The position up to which the member of this slot says that it has our WAL.
+    fn received(&self, name: &str) -> Option<Lsn> {
+        let mut members = self.node.cluster.members.iter();
+        let (id, _) = members.find(|(_, member)| slot_name(&member.name) == name)?;
+        holds(self.node.heard.get(id)?.sql.as_ref(), self.node.sql)
+    }
+}
+
+/// The clients for which a node that may lead keeps slots, by the names of these; false: a member
+/// that was not heard for a while.
+fn clients(node: &Node<'_>) -> BTreeMap<String, bool> {
+    let mut clients: BTreeMap<String, bool> = BTreeMap::new();
+    for (id, member) in &node.cluster.members {
+        if *id != node.own && !member.witness && !member.tags.nostream() {
+            *clients.entry(slot_name(&member.name)).or_default() |= !node.silent.contains(id);
+        }
+    }
+    let own = slot_name(node.cluster.name_of(node.own).unwrap_or_default());
+    let permanent = node.dynamic.permanent_slots.iter().filter(|slot| {
+        slot.logical.is_none() && slot.in_standby_cluster.is_none() && slot.name != own
+    });
+    clients.extend(permanent.map(|slot| (slot.name.clone(), true)));
+    clients
+}
+
+/// Notes since when a slot is unclaimed: no member has its name, or the leader has not heard that
+/// member for a while. A pause does not count.
+fn count_unclaimed(
+    round: &Round<'_>,
+    clients: &BTreeMap<String, bool>,
+    unclaimed: &mut BTreeMap<String, Millis>,
+) {
+    let node = &round.node;
+    if node.cluster.is_paused() {
+        return unclaimed.clear();
+    }
+    let waits = !round.leads() && !node.never_leads;
+    let is_claimed =
+        |slot: &Slot| clients.get(&slot.name).is_some_and(|is_heard| *is_heard || waits);
+    let idle = node.sql.slots.iter().filter(|slot| !slot.active && !is_claimed(slot));
+    let idle = idle.filter(|slot| !slot.is_ignored(&node.dynamic.ignored_slots));
+    let names: BTreeSet<&String> = idle.map(|slot| &slot.name).collect();
+    unclaimed.retain(|name, _| names.contains(name));
+    for name in names {
+        unclaimed.entry(name.clone()).or_insert(round.now);
+    }
+}
+
+fn named<'a>(slots: &'a [Slot], name: &str) -> Option<&'a Slot> {
+    slots.iter().find(|slot| slot.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use surus_pure::cluster::slots::Step;
+
+    #[test]
+    fn what_a_round_may_not_do_to_a_slot_is_told() {
+        let mut slots = Slots::none(10);
+        let breaks = |slots: &Slots, rule| broken(&[(String::from("n1"), rule)], slots).is_some();
+        let at = lsn_of;
+        assert!(breaks(&slots, Rule::Stays) && !breaks(&slots, Rule::Goes));
+        slots.take("n1", Step::Make, at(50));
+        assert!(!breaks(&slots, Rule::Stays) && breaks(&slots, Rule::Goes));
+        assert!(breaks(&slots, Rule::Holds(at(9))) && !breaks(&slots, Rule::Holds(at(10))));
+        assert!(breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Frees(at(10))));
+        slots.confirm("n1", at(10));
+        assert!(!breaks(&slots, Rule::Frees(at(11))) && !breaks(&slots, Rule::Goes), "in use");
+    }
+}

@@ -1,0 +1,31 @@
+//! P2: no two leaders begin the same timeline. Members and archives tell histories apart by its number: what the one
+//! wrote would pass for the other's.
+use crate::engine::world::World;
+
+/// This server begins a timeline, by order of Surus. What a person or another site begins is theirs.
+pub fn begins(world: &mut World, at: usize, timeline: u32) {
+    let host = &world.hosts[at];
+    let is_judged = !world.ctx.plan.standby && !host.postgres.is_made_by_hand();
+    let Some(cluster) = host.postgres.cluster().filter(|_| is_judged) else { return };
+    let is_first = world.checks.timelines.insert((cluster.system_identifier, timeline));
+    if !is_first {
+        let what = format!("{} begins timeline {timeline}, which has been begun before", host.name);
+        world.checks.broken("P2", what);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::quiet_cluster;
+
+    #[test]
+    fn a_timeline_that_is_begun_twice_is_told() {
+        let (mut world, _) = quiet_cluster();
+        let mut breaks = |at: usize, timeline: u32| {
+            begins(&mut world, at, timeline);
+            world.checks.end_event().is_err()
+        };
+        assert!(!breaks(0, 7) && !breaks(1, 8) && breaks(2, 7));
+    }
+}

@@ -1,0 +1,68 @@
+//! P6: no effect before the record, or the log entry, that it follows from is durable.
+use raft::eraftpb::{Message, MessageType};
+
+use crate::check::Checks;
+use crate::model::host::Host;
+
+/// An operation begins: its flow's last durable record must be the one that ordered it.
+pub fn operation_is_recorded(
+    checks: &mut Checks,
+    host: &Host,
+    serial: u64,
+    visit: u64,
+    resumed: bool,
+) {
+    let daemon = host.daemon.as_ref();
+    let flow = daemon.and_then(|daemon| daemon.flows.get(daemon.level(serial)?));
+    let Some(machine) = flow.map(|flow| flow.frame.machine()) else { return };
+    let (flow, state) = (machine.flow(), machine.state());
+    let Some(kept) = host.disk.journal.get(flow) else {
+        return checks.broken("P6", format!("{flow} works and its journal is empty"));
+    };
+    let ordered = kept.to == state && (kept.visit == visit || (resumed && kept.visit < visit));
+    if !ordered {
+        let what = format!("{flow} works in {state}, visit {visit}; the journal says {}", kept.to);
+        checks.broken("P6", what);
+    }
+}
+
+/// A Raft message leaves: what it promises must be on the disk.
+pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
+    if message.reject {
+        return;
+    }
+    if message.get_msg_type() == MessageType::MsgRequestVoteResponse {
+        votes_once(checks, host, message);
+    }
+    let log = &host.disk.log;
+    let hard_state = log.hard_state.clone().unwrap_or_default();
+    let kept = match message.get_msg_type() {
+        MessageType::MsgRequestVoteResponse => {
+            hard_state.term > message.term
+                || (hard_state.term == message.term && hard_state.vote == message.to)
+        }
+        MessageType::MsgAppendResponse => log.last().max(1) >= message.index,
+        _ => true,
+    };
+    if !kept {
+        let what = format!(
+            "n{} sends {:?} of term {} index {} before it is durable",
+            host.at,
+            message.get_msg_type(),
+            message.term,
+            message.index
+        );
+        checks.broken("P6", what);
+    }
+}
+
+/// A vote leaves: in this term this node, in all its lives, may vote for no other.
+fn votes_once(checks: &mut Checks, host: &Host, message: &Message) {
+    let of = (host.raft_id, message.term);
+    let given = *checks.votes.entry(of).or_insert(message.to);
+    if given != message.to {
+        let (at, to, term) = (host.at, message.to, message.term);
+        let what = format!("n{at} votes for {to} in term {term}, after it voted for {given}");
+        checks.broken("P6", what);
+    }
+}

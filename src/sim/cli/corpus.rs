@@ -1,0 +1,66 @@
+//! `surus sim --corpus`: the stories of a folder, told again, mixed and replaced by better ones.
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::output::{AGAIN, print_line};
+use super::scenarios::stories;
+use crate::plan::{Plan, Wanted};
+use crate::runner::corpus::{Corpus, text};
+use crate::runner::run;
+use crate::runner::seeds::Outcome;
+use surus_pure::problem::Problem;
+
+/// The corpus of a folder, and the stories there that have not been told since.
+pub struct Kept<'a> {
+    folder: &'a Path,
+    before: Mutex<Vec<Plan>>,
+    corpus: Mutex<Corpus>,
+}
+
+fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Kept<'_> {
+    /// The stories of this folder, which may be empty, or missing.
+    ///
+    /// # Errors
+    /// A file there is no scenario.
+    pub fn open(folder: &Path) -> Result<Kept<'_>, Problem> {
+        let is_empty = std::fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());
+        let before = if is_empty { Vec::new() } else { stories(folder)? };
+        Ok(Kept { folder, before: Mutex::new(before), corpus: Mutex::default() })
+    }
+
+    /// Tells a story of the folder, then new ones and such as are made of those that are kept.
+    pub fn run(&self, seed: u64, wanted: &Wanted) -> Outcome {
+        let before = locked(&self.before).pop();
+        let plan = before.unwrap_or_else(|| locked(&self.corpus).next(seed, wanted));
+        // The seed alone does not tell this story again.
+        AGAIN.set(Some(format!(
+            "surus sim --scenario FILE, with this as the file:\n{}",
+            text(&plan)
+        )));
+        let summary = run::run(plan.clone(), false)?;
+        locked(&self.corpus).keep(&plan, &summary.met);
+        Ok(summary)
+    }
+
+    /// Writes the stories that are kept; the exit code.
+    pub fn close(self) -> i32 {
+        let corpus = locked(&self.corpus);
+        let untold = locked(&self.before).len();
+        if untold > 0 {
+            print_line!("{untold} stories of the corpus were not told again: nothing is written");
+            return 0;
+        }
+        print_line!("{} stories are kept: they have met all {}", corpus.len(), corpus.met());
+        match corpus.write(self.folder) {
+            Ok(()) => 0,
+            Err(error) => {
+                eprintln!("{} cannot be written: {error}", self.folder.display());
+                2
+            }
+        }
+    }
+}

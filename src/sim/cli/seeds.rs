@@ -1,0 +1,135 @@
+//! `surus sim` without a scenario: one seed, or as many as there is time for.
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use indicatif::{HumanCount, ProgressBar, ProgressStyle};
+use jiff::Timestamp;
+
+use super::args::SimArgs;
+use super::corpus::Kept;
+use super::failure;
+use super::output::{AGAIN, print_coverage, print_line, write_history};
+use super::scenarios::stories;
+use crate::plan::{Plan, Wanted};
+use crate::runner::coverage::{StepWalked, reach};
+use crate::runner::run::{self, Failure, Summary};
+use crate::runner::seeds::{self, Outcome};
+
+/// The sum of all runs so far.
+#[derive(Default)]
+struct Tally {
+    runs: u64,
+    events: u64,
+    simulated_ms: u64,
+    slowest_ms: u64,
+    edges: BTreeSet<StepWalked>,
+}
+
+impl Tally {
+    fn add(&mut self, summary: Summary) {
+        self.runs += 1;
+        self.events += summary.events;
+        self.simulated_ms += summary.simulated_ms;
+        self.slowest_ms = self.slowest_ms.max(summary.recovered_in_ms);
+        self.edges.extend(summary.edges);
+    }
+
+    fn line(&self, took: Duration, threads: usize) -> String {
+        let ratio = self.simulated_ms as f64 / 1000.0 / took.as_secs_f64().max(0.001);
+        let reach = reach(&self.edges);
+        format!(
+            "{} seeds, {} events, {} of {} states entered, {} of {} steps walked, {:.0} times real \
+             time ({:.0} on each core), slowest recovery {:.1} s",
+            HumanCount(self.runs),
+            HumanCount(self.events),
+            reach.states_entered,
+            reach.states,
+            reach.steps_walked,
+            reach.steps,
+            ratio,
+            ratio / threads as f64,
+            self.slowest_ms as f64 / 1000.0
+        )
+    }
+}
+
+/// The time between two renewals of the line that shows the progress.
+const SHOWN_EVERY: Duration = Duration::from_millis(200);
+/// The same where no terminal is, and every line stays.
+const SAID_EVERY: Duration = Duration::from_secs(30);
+
+/// Runs one seed or many, until a promise is broken or the time is up; the exit code.
+pub fn seeds(args: &SimArgs) -> i32 {
+    let stories = args.vary.as_deref().map_or(Ok(Vec::new()), stories);
+    let kept = args.corpus.as_deref().map(Kept::open).transpose();
+    let (stories, kept) = match (stories, kept) {
+        (Ok(stories), Ok(kept)) => (stories, kept),
+        (Err(problem), _) | (_, Err(problem)) => {
+            eprintln!("{problem}");
+            return 2;
+        }
+    };
+    let wanted = Wanted {
+        nodes: args.nodes.map(|nodes| nodes as usize),
+        kinds: args.faults.clone(),
+        clustered: args.clustered,
+        stories,
+    };
+    let range = which(args);
+    let threads = args.jobs.unwrap_or_else(seeds::cores);
+    let began = Instant::now();
+    let mut shown = began;
+    let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
+    print_line!("seeds from {}", range.start);
+    args.seed.into_iter().for_each(|seed| write_history(Plan::drawn_as(seed, &wanted), args));
+    let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
+    let one = |seed: u64| -> Outcome {
+        if let Some(kept) = &kept {
+            return kept.run(seed, &wanted);
+        }
+        AGAIN.set(Some(args.again(seed)));
+        run::run(Plan::drawn_as(seed, &wanted), args.verbose)
+    };
+    seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
+        match outcome {
+            Ok(summary) => tally.add(summary),
+            Err(failure) => {
+                let lowest = failed.take().filter(|f| f.plan.seed < failure.plan.seed);
+                failed = Some(lowest.unwrap_or(failure));
+            }
+        }
+        if shown.elapsed() > if bar.is_hidden() { SAID_EVERY } else { SHOWN_EVERY } {
+            shown = Instant::now();
+            show(&bar, tally.line(began.elapsed(), threads));
+        }
+        failed.is_none() && (args.seed.is_some() || limit.is_none_or(|l| began.elapsed() < l))
+    });
+    bar.finish_and_clear();
+    print_line!("{}", tally.line(began.elapsed(), threads));
+    let code = print_coverage(tally.edges, args).max(kept.map_or(0, Kept::close));
+    match failed {
+        None => code,
+        Some(failure) => failure::report(failure, args),
+    }
+}
+
+fn which(args: &SimArgs) -> Range<u64> {
+    match (args.seed, &args.seeds) {
+        (Some(seed), _) => seed..seed + 1,
+        (None, Some(seeds)) => seeds.clone(),
+        (None, None) => Timestamp::now().as_second().unsigned_abs() * 1000..u64::MAX,
+    }
+}
+
+fn show(bar: &ProgressBar, line: String) {
+    match bar.is_hidden() {
+        true => print_line!("{line}"),
+        false => bar.set_message(line),
+    }
+}
+
+fn bar() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {wide_msg}").expect("it is a template");
+    ProgressBar::new_spinner().with_style(style)
+}

@@ -1,0 +1,198 @@
+//! The facts that a simulated node publishes about itself, its PostgreSQL and the other site.
+use crate::engine::context::Context;
+use crate::model::daemon::Daemon;
+use crate::model::host::Host;
+use crate::model::remote_site::RemoteSite;
+use crate::postgres::wal::lsn_of;
+use crate::postgres::{Postgres, Sender};
+use surus_pure::chart::Name;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
+use surus_pure::cluster::facts::{Facts, RemoteFacts};
+use surus_pure::cluster::failover::promotion_progress::{hangs_since, has_declined};
+use surus_pure::cluster::slots::logical::wanted;
+use surus_pure::cluster::state::Purpose;
+use surus_pure::node::status;
+use surus_pure::postgres::guc::sync_standby_names;
+use surus_pure::postgres::state::{PgState, Role};
+
+/// The longest silence of a standby that is still streaming on its primary's books, in ms.
+const SENDER_MS: Millis = 2500;
+/// The longest silence of a primary from which a standby still streams on its own books, in ms.
+const STREAMS_MS: Millis = 1000;
+
+/// Everything that this node publishes; `sql` is the result of its last poll.
+pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
+    let postgres = &host.postgres;
+    let (state, role) = state(postgres);
+    Facts {
+        raft_id: host.raft_id,
+        name: host.name.clone(),
+        serial: host.polls.facts_serial,
+        has_postgres: !host.member.witness,
+        state,
+        role,
+        postmaster_alive: postgres.runs(),
+        data: postgres.data_directory(),
+        copy: postgres.cluster().map_or(0, |cluster| cluster.copy),
+        sql,
+        tags: host.member.tags.clone(),
+        node_state: host.state().map_or("starting", Name::text).to_owned(),
+        phase: host.state().map(status::phase).unwrap_or_default(),
+        paused: host
+            .daemon
+            .as_ref()
+            .is_some_and(|daemon| daemon.core.cluster().pause_is_in_force()),
+        pre_promote_failed: declined(host, ctx),
+        disk_hangs: disk_hangs(host, ctx),
+        leaving: host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop),
+        bootstrap_ttl_ms: Some(ctx.plan.ttl_ms),
+        begins_as_standby: ctx.plan.standby,
+        logical_slots_ready: logical_slots_ready(host),
+        detached_at: host.daemon.as_ref().map_or(0, Daemon::detached_at),
+        failed_timeline: host.daemon.as_ref().map_or(0, Daemon::failed_timeline),
+        remote: of_remote(host, remote, ctx).map(Box::new),
+        ..Facts::default()
+    }
+}
+
+fn logical_slots_ready(host: &Host) -> usize {
+    let known = &host.disk.slots.known;
+    host.daemon.as_ref().map_or(0, |it| known.count_ready(&wanted(it.core.dynamic())))
+}
+
+fn declined(host: &Host, ctx: &Context) -> Option<String> {
+    let daemon = host.daemon.as_ref()?;
+    let (at, ttl_ms) = (daemon.pre_promote_failed?, daemon.core.dynamic().ttl_ms);
+    has_declined(at, ttl_ms, host.local(ctx)).then(|| at.to_string())
+}
+
+fn disk_hangs(host: &Host, ctx: &Context) -> bool {
+    let Some(daemon) = &host.daemon else { return false };
+    let (now, ttl_ms) = (host.local(ctx), daemon.core.dynamic().ttl_ms);
+    daemon.write_waits_since.is_some_and(|begun| hangs_since(begun, ttl_ms, now))
+}
+
+fn state(postgres: &Postgres) -> (PgState, Role) {
+    match &postgres.server {
+        None => (PgState::Stopped, Role::Uninitialized),
+        Some(s) if s.stopping => (PgState::Stopping, Role::Replica),
+        Some(s) if !s.accepts => (PgState::Starting, Role::Replica),
+        Some(s) if s.in_recovery => (PgState::Running, Role::Replica),
+        Some(_) => (PgState::Running, Role::Primary),
+    }
+}
+
+/// The answers of this node's PostgreSQL now; `None` when it does not answer.
+pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
+    let postgres = &host.postgres;
+    let server = postgres.server.as_ref().filter(|_| postgres.answers())?;
+    let cluster = postgres.cluster()?;
+    let end = lsn_of(postgres.flushed());
+    let recovers = server.in_recovery;
+    let streams = server.streamed_at.is_some_and(|at| match server.upstream {
+        Some(from) => ctx.outages.appears_open(from, at + STREAMS_MS, ctx.now),
+        None => ctx.now < at + STREAMS_MS,
+    });
+    let replayed = lsn_of(server.replayed);
+    let mut sql = SqlFacts {
+        in_recovery: recovers,
+        system_identifier: cluster.system_identifier.to_string(),
+        timeline: cluster.wal.timeline(),
+        left: cluster.wal.history().last().copied(),
+        flush_lsn: if recovers { Default::default() } else { end },
+        // As in production: before all is replayed that a standby held at its start, it has received nothing.
+        receive_lsn: if recovers && replayed == end { end } else { Default::default() },
+        replay_lsn: if recovers { replayed } else { Default::default() },
+        replication_state: (recovers && streams).then(|| String::from("streaming")),
+        replication: walsenders(postgres, ctx),
+        synchronous_standby_names: cluster.synchronous_standby_names.clone(),
+        names_are_ours: !cluster.synchronous_standby_names.is_empty(),
+        slots: cluster.slots.rows(),
+        redo_lsn: cluster.slots.redo_lsn,
+        ..SqlFacts::default()
+    };
+    sql.count_held(end);
+    sql.beside_on = beside_on(host);
+    let first = host.daemon.as_ref().and_then(|daemon| daemon.first_names.as_ref());
+    sql.names_from_the_start = first.is_some_and(|first| sql.has_first_names(first));
+    Some(sql)
+}
+
+/// The timeline on which this copy has accepted writes without a lease, and has not led; 0: none.
+pub fn beside_on(host: &Host) -> u32 {
+    let Some((copy, timeline)) = host.disk.beside else { return 0 };
+    let Some(cluster) = host.postgres.cluster().filter(|it| it.copy == copy) else { return 0 };
+    let mut way = cluster.wal.history();
+    way.retain(|switch| switch.timeline < timeline);
+    let has_led = host.daemon.as_ref().is_some_and(|daemon| {
+        daemon.core.cluster().has_led(&host.name, &way, daemon.led_on() == timeline)
+    });
+    if has_led { 0 } else { timeline }
+}
+
+/// The standbys that stream on this server's books.
+pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
+    let (Some(server), Some(cluster)) = (&postgres.server, postgres.cluster()) else {
+        return Vec::new();
+    };
+    let wanted = sync_standby_names::read(&cluster.synchronous_standby_names);
+    let fresh = server
+        .senders
+        .iter()
+        .filter(|(from, s)| ctx.outages.appears_open(**from, s.seen_at + SENDER_MS, ctx.now));
+    let sender = |(other, sender): (&usize, &Sender)| {
+        let name = ctx.plan.name_of(*other);
+        let counts = wanted.as_ref().is_some_and(|(_, names)| names.contains(&name));
+        Walsender {
+            application_name: name,
+            state: String::from("streaming"),
+            sync_state: String::from(if counts { "sync" } else { "async" }),
+            flush_lsn: lsn_of(sender.flushed),
+            ..Walsender::default()
+        }
+    };
+    fresh.map(sender).collect()
+}
+
+/// The answers of the other site, as the leader of a standby cluster publishes them while its lease is alive;
+/// `None` on any other node.
+pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<RemoteFacts> {
+    let core = &host.daemon.as_ref()?.core;
+    let address = core.dynamic().standby_cluster.as_ref()?.address();
+    let lease = core.cluster().lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead)?;
+    core.live_lease(host.local(ctx)).filter(|(epoch, _)| *epoch == lease.epoch)?;
+    let config_version = core.cluster().config_version;
+    if !remote.up {
+        let problems = vec![String::from("it does not answer")];
+        return Some(RemoteFacts { address, config_version, problems, ..Default::default() });
+    }
+    Some(RemoteFacts {
+        address: address.clone(),
+        config_version,
+        answered_by: Some(address),
+        system_identifier: remote.identity().to_string(),
+        timeline: remote.wal.timeline(),
+        position: remote.wal.lsn(),
+        server_version: 150_000,
+        accepts_writes: Some(remote.writable),
+        ..Default::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::quiet_standby_cluster;
+
+    /// As in production: the log may have a lease for long that its holder could not renew.
+    #[test]
+    fn a_leader_watches_the_other_site_while_its_lease_is_alive() {
+        let (mut world, leader) = quiet_standby_cluster();
+        let watches = |later: Millis| {
+            world.ctx.now += later;
+            of_remote(&world.hosts[leader], &world.remote, &world.ctx).is_some()
+        };
+        assert_eq!([0, 60_000].map(watches), [true, false]);
+    }
+}

@@ -1,0 +1,286 @@
+//! A node's flows as the simulator drives them: it carries out what each
+//! [`Frame`] orders, and decides nothing.
+use std::io;
+
+use super::situation;
+use super::situation_inputs::Rest;
+use crate::check::Checks;
+use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
+use crate::check::safety::{pause, write_ahead};
+use crate::engine::context::Context;
+use crate::engine::event::{DaemonEvent, HostEvent};
+use crate::model::daemon::{RunningFlow, Work};
+use crate::model::disk::JournalFate;
+use crate::model::host::Host;
+use crate::model::network::Network;
+use crate::plan::OPERATION_MS_MAX;
+use crate::runner::coverage::met;
+use surus_pure::chart::Name;
+use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::flow::any::{self as flows, Local};
+use surus_pure::flow::node::{Node as NodeFlow, State};
+use surus_pure::flow::restart::Restart;
+use surus_pure::machine::Flow;
+use surus_pure::machine::any::{Answer, Occurrence};
+use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
+use surus_pure::node::requests;
+use surus_pure::operation::{FlowInput, Operation, Report};
+use surus_pure::problem::Problem;
+
+/// One in so many of the cancelled operations answers all the same.
+const LATE_ANSWERS: u64 = 3;
+/// The delays of such an answer, in ms.
+const LATE_MS: [u64; 4] = [3, 60, 400, 2500];
+
+/// One node's flows, with everything that they may change: their host, the connections that end with the
+/// daemon, and the memory of the checks.
+pub struct FlowDriver<'a> {
+    /// The host on which they run.
+    pub host: &'a mut Host,
+    /// The network, for the end of the daemon.
+    pub network: &'a mut Network,
+    /// The checks that judge each step.
+    pub checks: &'a mut Checks,
+    /// Time, randomness and queue.
+    pub ctx: &'a mut Context,
+}
+
+impl FlowDriver<'_> {
+    // ---- what flows are given
+
+    /// Begins the node's own flow, or resumes it: the daemon has just started.
+    pub fn begin(&mut self) {
+        let serial = self.ctx.fresh();
+        let disk = &mut self.host.disk;
+        let last = disk.last_record(NodeFlow::ID);
+        let begun = Frame::node(last, serial.to_string(), disk);
+        self.push(serial, begun);
+    }
+
+    /// Gives one flow the result of its own work.
+    pub fn answer(&mut self, serial: u64, answer: Answer) {
+        let Some(daemon) = &mut self.host.daemon else { return };
+        let Some(level) = daemon.level(serial) else { return };
+        let flow = &mut daemon.flows[level];
+        let (asked, now) = (answer.visit(), flow.frame.machine().visit());
+        if asked == now && !matches!(answer, Answer::Elapsed { .. }) {
+            flow.work = None;
+        }
+        let name = flow.frame.machine().flow();
+        let outcome = flow.frame.answer(answer, &mut self.host.disk);
+        if matches!(outcome, Ok(Some(_))) {
+            flow_termination::answer_is_current(self.checks, self.host, name, (asked, now));
+        }
+        self.moved(serial, outcome);
+    }
+
+    /// Answers late for an operation that was cancelled: it had ended already.
+    pub fn answer_late(&mut self, serial: u64, visit: u64) {
+        let result = match visit % 2 {
+            0 => Ok(Report::Done),
+            _ => Err("it was called off".into()),
+        };
+        self.answer(serial, Answer::of(visit, result));
+    }
+
+    /// Gives all flows the situation. True when none of them has moved.
+    pub fn notify(&mut self) -> bool {
+        if let Some(daemon) = &mut self.host.daemon {
+            daemon.notify_is_due = false;
+        }
+        let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
+        let Some(daemon) = &self.host.daemon else { return true };
+        let (steps, rest) = (daemon.steps, daemon.rest());
+        if let Some(rest) = rest.filter(|rest| rest.basis == basis) {
+            debug_assert_eq!(rest.situation, situation::of(self.host, daemon, self.ctx, &basis));
+            return true;
+        }
+        let situation = situation::of(self.host, daemon, self.ctx, &basis);
+        if rest.is_none_or(|rest| rest.situation != situation) {
+            self.occurred(Occurrence::Situation(&situation));
+            if self.host.daemon.as_ref().is_none_or(|daemon| daemon.steps != steps) {
+                return false;
+            }
+            pause::rests(self.checks, self.host, &situation);
+        }
+        if let Some(daemon) = &mut self.host.daemon {
+            daemon.rested_in = Some(Rest { steps, basis, situation });
+        }
+        true
+    }
+
+    /// Notifies every flow of an occurrence: the parent first, then the child that it has by then.
+    pub fn occurred(&mut self, what: Occurrence<'_>) {
+        let mut level = 0;
+        while let Some(daemon) = &mut self.host.daemon {
+            let Some(flow) = daemon.flows.get_mut(level) else { return };
+            let serial = flow.serial;
+            let outcome = flow.frame.occurred(what, &mut self.host.disk);
+            self.moved(serial, outcome);
+            level += 1;
+        }
+    }
+
+    // ---- what flows order
+
+    fn push(&mut self, serial: u64, begun: io::Result<(Frame, Vec<Order>)>) {
+        let (frame, orders) = match begun {
+            Ok(begun) => begun,
+            Err(problem) => return self.fence(&problem),
+        };
+        let (machine, resumed) = (frame.machine(), frame.is_resumed());
+        let what = if resumed { "resumes" } else { "begins" };
+        let text = format!("{} {what} in {}", machine.flow(), machine.state());
+        self.ctx.log(self.host.at, &text);
+        let Some(daemon) = &mut self.host.daemon else { return };
+        daemon.flows.push(RunningFlow { serial, frame, work: None });
+        daemon.steps += 1;
+        self.carry_out(serial, orders, resumed);
+    }
+
+    fn moved(&mut self, serial: u64, outcome: Outcome) {
+        let Moved { from, to, cause, orders } = match outcome {
+            Err(problem) => return self.fence(&problem),
+            Ok(None) => return,
+            Ok(Some(moved)) => moved,
+        };
+        self.host.daemon.iter_mut().for_each(|daemon| daemon.steps += 1);
+        let Some(flow) = self.host.flow(serial).map(|flow| flow.frame.machine().flow()) else {
+            return;
+        };
+        self.ctx.log(self.host.at, &format!("{flow} {from} → {to}, because {cause}"));
+        let timed = cause.starts_with("after") || cause == "situation_changed";
+        if timed && (flow, from, to) == (Restart::ID, "starting", "failed") {
+            recovery::another_can_lead(self.checks, self.host, self.ctx.now);
+        }
+        self.checks.walked(flow, from, to);
+        if let Some(daemon) = &self.host.daemon {
+            let met = met((flow, from, to), self.ctx.last_fault, daemon.core.dynamic());
+            self.checks.met.insert(met);
+        }
+        if flow == NodeFlow::ID {
+            self.fulfil_requests(from, to);
+        }
+        self.carry_out(serial, orders, false);
+        self.host.notify_soon(self.ctx);
+    }
+
+    /// The operator's request whose work has begun is not asked for again.
+    fn fulfil_requests(&mut self, from: &str, to: &str) {
+        let Some(daemon) = &mut self.host.daemon else { return };
+        if let (Some(from), Some(to)) = (State::from_text(from), State::from_text(to)) {
+            requests::moved(&mut daemon.requests, from, to);
+            self.checks.calm.node_moved(daemon.core.dynamic(), to);
+            recovery::upstream_is_forgotten(self.checks, self.host, (from, to));
+        }
+    }
+
+    /// Carries out what a record has ordered.
+    fn carry_out(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
+        for order in orders {
+            if self.host.flow(serial).is_none() {
+                return;
+            }
+            match order {
+                Order::Cancel => self.cancel(serial),
+                Order::RunFlow { visit, input, child_of } => {
+                    self.note_work(serial, visit, None);
+                    self.run_child(input, child_of);
+                }
+                Order::Begin { visit, operation } => {
+                    pause::operation_begins(self.checks, self.host, &operation);
+                    let now = self.ctx.now;
+                    no_spurious_stop::operation_begins(self.checks, self.host, &operation, now);
+                    let token = self.note_work(serial, visit, Some(operation));
+                    let (checks, host) = (&mut *self.checks, &*self.host);
+                    write_ahead::operation_is_recorded(checks, host, serial, visit, resumed);
+                    self.begin_operation(serial, token);
+                }
+                Order::Wake { visit, delay, after } => {
+                    let wait = self.ctx.until_local(self.host.clock, after);
+                    let event = DaemonEvent::Wake { serial, visit, delay };
+                    self.ctx.for_daemon(self.host.at, wait, event);
+                }
+                Order::End(result) => self.end(serial, result),
+            }
+        }
+    }
+
+    fn note_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
+        let token = self.ctx.fresh();
+        if let Some(flow) = self.host.flow(serial) {
+            flow.work = Some(Work::new(token, visit, operation));
+        }
+        token
+    }
+
+    /// Begins an operation: it is polled for the first time soon.
+    fn begin_operation(&mut self, serial: u64, token: u64) {
+        let ctx = &mut *self.ctx;
+        let slow = if ctx.healed { OPERATION_MS_MAX } else { ctx.plan.operation_ms_max };
+        let wait = ctx.rng.between(1, slow);
+        ctx.for_daemon(self.host.at, wait, DaemonEvent::Work { serial, token });
+    }
+
+    /// Stops the work of a flow's state; children end with it.
+    fn cancel(&mut self, serial: u64) {
+        let Some(daemon) = &mut self.host.daemon else { return };
+        let Some(level) = daemon.level(serial) else { return };
+        daemon.flows.truncate(level + 1);
+        let left = daemon.flows[level].work.take();
+        if let Some(work) = left.filter(|work| work.token % LATE_ANSWERS == 0) {
+            let wait = LATE_MS[work.token as usize / 7 % LATE_MS.len()];
+            let event = DaemonEvent::Late { serial, visit: work.visit };
+            self.ctx.for_daemon(self.host.at, wait, event);
+        }
+    }
+
+    fn run_child(&mut self, input: FlowInput, child_of: ChildOf) {
+        let local = self.local();
+        let serial = self.ctx.fresh();
+        let disk = &mut self.host.disk;
+        let last = child_of.resumes().then(|| disk.last_record(flows::id_of(&input))).flatten();
+        let own = (serial.to_string(), local);
+        let begun = Frame::child((input, child_of), last, own, disk);
+        self.push(serial, begun);
+    }
+
+    fn local(&self) -> Local {
+        let dynamic = self.host.daemon.as_ref().map(|daemon| daemon.core.dynamic());
+        Local {
+            node: self.host.name.clone(),
+            postgres_runs: self.host.postgres.runs(),
+            creation: self.ctx.plan.creation(),
+            primary_start_timeout_ms: dynamic.map_or(0, |d| d.primary_start_timeout_ms),
+            restart_timeout_ms: None,
+            fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true, true)),
+        }
+    }
+
+    /// Ends a flow that came to rest: its parent is given the result; without a parent the daemon ends.
+    fn end(&mut self, serial: u64, result: Result<Report, Problem>) {
+        let Some(daemon) = &mut self.host.daemon else { return };
+        let Some(level) = daemon.level(serial) else { return };
+        if level == 0 {
+            recovery::was_told_to_stop(self.checks, self.host);
+            self.host.kill_daemon("it was told to stop", self.network, self.ctx);
+            // Unless it shall stay away.
+            return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);
+        }
+        daemon.flows.truncate(level);
+        let parent = &daemon.flows[level - 1];
+        let (parent, visit) = (parent.serial, parent.frame.machine().visit());
+        self.answer(parent, Answer::of(visit, result));
+    }
+
+    /// Ends the daemon whose record could not be written, or which died over it: nothing was done.
+    fn fence(&mut self, problem: &io::Error) {
+        if JournalFate::of(problem) == Some(JournalFate::Refuses) {
+            self.ctx.log(self.host.at, "the journal cannot be written: fences itself");
+            self.host.end_postgres(false, self.ctx);
+        }
+        self.host.kill_daemon(&problem.to_string(), self.network, self.ctx);
+        let wait = self.ctx.rng.between(200, 3000);
+        self.ctx.on_host(self.host.at, wait, HostEvent::StartDaemon);
+    }
+}

@@ -1,0 +1,10 @@
+//! Drives the state machines of `surus_pure` on a simulated host, as the daemon does on a real one.
+pub mod consensus;
+pub(crate) mod facts;
+pub mod flows;
+pub(crate) mod monitor;
+pub(crate) mod rest;
+pub(crate) mod situation;
+pub(crate) mod situation_inputs;
+pub(crate) mod slot_maintenance;
+pub mod startup;

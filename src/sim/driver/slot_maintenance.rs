@@ -1,0 +1,117 @@
+//! The housekeeping of a node's replication slots, once in `loop_wait`: what `host/node/slots.rs`
+//! does, decided by the same values.
+//!
+//! It draws no random number and schedules nothing: a run is the same with and without it.
+use std::collections::BTreeMap;
+
+use super::facts::walsenders;
+use crate::check::safety::slot_retention::{Round, broken, needs, rules};
+use crate::engine::context::Context;
+use crate::engine::world::World;
+use crate::model::client::Client;
+use crate::model::host::Host;
+use crate::postgres::logical_slots::keep_logical_slots;
+use crate::postgres::wal::lsn_of;
+use surus_pure::cluster::Millis;
+use surus_pure::node::slots::Node;
+use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::wal::lsn::Lsn;
+
+/// The time for which the client of the permanent slots reads, and then is away, in ms.
+const READS_MS: Millis = 15_000;
+
+/// Sees to the slots of this node, if its PostgreSQL answers, and judges what came of it.
+pub fn keep_slots(world: &mut World, at: usize) {
+    let host = &world.hosts[at];
+    let works = host.postgres.answers() && !host.postgres.removed && !host.disk.stuck;
+    if !works || !world.is_of_this_cluster(host) {
+        return;
+    }
+    note_clients(&mut world.hosts[at], &mut world.client, &world.ctx);
+    let needs = needs(world, at);
+    let finding = keep(&mut world.hosts[at], &needs, &world.ctx);
+    world.checks.note("I-SL", finding);
+    keep_logical_slots(world, at);
+}
+
+/// One round; the answer is what was wrong with it.
+fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option<String> {
+    let (now, end) = (host.local(ctx), lsn_of(host.postgres.flushed()));
+    let daemon = host.daemon.as_mut()?;
+    let (core, sql) = (&daemon.core, daemon.published.as_ref()?.sql.as_ref()?);
+    let (cluster, dynamic, heard) = (core.cluster(), core.dynamic(), core.heard());
+    let node = Node {
+        own: core.id(),
+        cluster,
+        heard: &heard.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
+        silent: &core.reports(now).absent(cluster),
+        holds_lease: core.live_lease(now).is_some(),
+        dynamic,
+        sql,
+        never_leads: host.member.tags.nofailover(),
+    };
+    let kept = node.slots()?;
+    let (paused, made) = (cluster.is_paused(), &host.disk.slots.known);
+    let is_made = |name: &str| made.knows(name);
+    let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, paused, now);
+    let slots = &mut host.postgres.cluster_mut()?.slots;
+    let round = Round { node, slots, end, needs, now };
+    let rules = rules(&round, &mut daemon.unclaimed);
+    kept.idle.iter().chain(&due).for_each(|name| slots.remove(name));
+    kept.steps.iter().for_each(|(name, step)| slots.take(name, *step, end));
+    // A checkpoint ends: of the WAL before it only what slots hold is left.
+    slots.redo_lsn = end;
+    broken(&rules, slots).map(|what| format!("{}: {what}", host.name))
+}
+
+/// Moves the slots that are in use: by standbys that stream from here, and by the client of the
+/// permanent ones, which reads from the primary and is away for half of the time.
+fn note_clients(host: &mut Host, client: &mut Client, ctx: &Context) {
+    let streaming = walsenders(&host.postgres, ctx).into_iter();
+    let mut has: Vec<(String, Lsn)> =
+        streaming.map(|sender| (slot_name(&sender.application_name), sender.flush_lsn)).collect();
+    let end = host.postgres.flushed();
+    let leads = host.postgres.takes_writes() && !host.postgres.is_made_by_hand();
+    let reads = leads && (ctx.now / READS_MS).is_multiple_of(2);
+    let Some(daemon) = host.daemon.as_ref() else { return };
+    let Some(cluster) = host.postgres.cluster_mut() else { return };
+    for slot in &daemon.core.dynamic().permanent_slots {
+        if reads && cluster.slots.all.contains_key(&slot.name) {
+            has.push((slot.name.clone(), lsn_of(end)));
+            client.archived = end.checked_sub(1).and_then(|at| Some((at, cluster.wal.id(at)?)));
+        }
+    }
+    cluster.slots.all.values_mut().for_each(|slot| slot.active = false);
+    has.iter().for_each(|(name, has)| cluster.slots.confirm(name, *has));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::monitor::poll_at_once;
+    use crate::postgres::slots::LogicalSlot;
+    use crate::testing::quiet_cluster;
+    use surus_pure::config::Decoding;
+
+    /// `slots` had one of them once; the other one is a tool's.
+    #[test]
+    fn of_unclaimed_logical_slots_only_our_own_are_dropped() {
+        let (mut world, leader) = quiet_cluster();
+        let at = (leader + 1) % 3;
+        let host = &mut world.hosts[at];
+        let slots = &mut host.postgres.cluster_mut().expect("it has a copy").slots;
+        for name in ["cdc", "tool"] {
+            let of = Decoding { database: "db".into(), plugin: "pgoutput".into() };
+            slots.logical.insert(name.into(), LogicalSlot { of, confirmed: 1 });
+        }
+        let rows = slots.rows();
+        host.disk.slots.known.look(&["cdc"], &rows, &rows, 1);
+        poll_at_once(&mut world, at, 0);
+        for _ in 0..2 {
+            keep(&mut world.hosts[at], &BTreeMap::new(), &world.ctx);
+            world.ctx.now += 4_000_000; // more than member_slots_ttl
+        }
+        let slots = &world.hosts[at].postgres.cluster().expect("it has a copy").slots;
+        assert_eq!(slots.logical.keys().collect::<Vec<_>>(), ["tool"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! The start of a daemon: it reads its disk, and finds the server and the guard that an earlier life left.
+use super::monitor;
+use crate::engine::event::DaemonEvent;
+use crate::engine::world::World;
+use crate::model::daemon::Daemon;
+use crate::model::network::addr_of;
+use surus_pure::cluster::Millis;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::io::Options;
+
+/// The times after which a daemon finds the guard of an earlier life, in ms.
+const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
+
+/// Starts the daemon of a node, unless it runs, has no power or was stopped for longer.
+pub fn start_daemon(world: &mut World, at: usize) {
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    if host.daemon.is_some() || !host.powered || host.is_away {
+        return;
+    }
+    ctx.begin_life(at);
+    let finds_guard_in = FINDS_GUARD_MS[ctx.life(at) as usize % FINDS_GUARD_MS.len()];
+    host.guard.found_at = ctx.now + finds_guard_in;
+    host.frozen = false;
+    host.stalled.clear();
+    host.polls.is_polling = false;
+    host.polls.wanted.clear();
+    let core = Consensus::new(Options {
+        id: host.raft_id,
+        member: host.member.clone(),
+        partners: (0..ctx.plan.nodes).filter(|other| *other != at).map(addr_of).collect(),
+        voters_max: ctx.plan.voters_max,
+        ttl_ms: ctx.plan.ttl_ms,
+        seed: ctx.plan.seed.wrapping_mul(31).wrapping_add((at as u64) << 8),
+        founding_record: host.disk.founding_record.clone(),
+        log: host.disk.read_log(),
+        now: host.local(ctx),
+    });
+    host.daemon = Some(Daemon::new(core));
+    ctx.log(at, "the daemon starts");
+    world.network.reset_connections(at, ctx);
+    ctx.for_daemon(at, 0, DaemonEvent::Tick);
+    monitor::poll(world, at, 0);
+    world.ctx.for_daemon(at, 200, DaemonEvent::Observe);
+    world.ctx.for_daemon(at, 10, DaemonEvent::LoopWait);
+    world.ctx.for_daemon(at, finds_guard_in, DaemonEvent::GuardFound);
+    if !world.hosts[at].member.witness {
+        world.flows(at).begin();
+    }
+}

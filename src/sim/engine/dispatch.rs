@@ -1,0 +1,247 @@
+//! What happens next: each event of the queue, and all that follows from it at once.
+//!
+//! An event for a suspended host or a frozen daemon waits in front of it and is delivered, in order, when
+//! that goes on.
+use super::event::{DaemonEvent, Event, HostEvent};
+use super::world::World;
+use crate::check::safety::watchdog_reset;
+use crate::check::{Violation, per_event, periodic};
+use crate::driver::{consensus, monitor, slot_maintenance, startup};
+use crate::fault::Fault;
+use crate::inject::{self, operator, sites};
+use crate::operations;
+use crate::postgres::{commits, postmaster, replication};
+use surus_pure::consensus::io::Input;
+use surus_pure::machine::any::Answer;
+
+/// The time between two checks of all connections, in ms.
+const CONNECTIONS_MS: u64 = 100;
+
+/// The time that a machine needs to boot after its watchdog has reset it, in ms.
+const BOOT_MS: u64 = 30_000;
+
+impl World {
+    /// The next event; then every promise is checked that it can have broken.
+    ///
+    /// # Errors
+    /// The promise that was broken.
+    pub fn step(&mut self) -> Result<(), Violation> {
+        let event = self.ctx.next_event().and_then(|event| self.unless_it_waits(event));
+        let Some(event) = event else { return Ok(()) };
+        if self.happen(event) && !per_event::is_time_to_judge(self) {
+            return self.checks.end_event();
+        }
+        self.note_transitions();
+        per_event::check(self)
+    }
+
+    /// Lets an event happen. True where it leaves all as it was that [`every_event::check`] reads: what was found
+    /// then still holds.
+    fn happen(&mut self, event: Event) -> bool {
+        let moves_only_wal = event.moves_only_wal();
+        match event {
+            Event::Daemon { node, what, .. } => return happen_to_daemon(self, node, what),
+            Event::Host { node, what } => happen_on_host(self, node, what),
+            Event::Connections => {
+                self.ctx.after(CONNECTIONS_MS, Event::Connections);
+                periodic::check(self);
+                return consensus::check_connections(&self.hosts, &mut self.network, &mut self.ctx);
+            }
+            Event::Client => commits::write(self),
+            Event::Watchdog { node } => watch(self, node),
+            Event::Fault(fault) => inject::inject(self, *fault),
+            Event::RemoteWrites => sites::remote_writes(self),
+            Event::HandOver => sites::hand_over(self),
+            Event::Heal => inject::heal(self),
+            Event::OperatorChecks => operator::check(self),
+        }
+        moves_only_wal
+    }
+
+    /// The event, if it can happen now: it may be void, or wait for its host, its daemon or their disk.
+    fn unless_it_waits(&mut self, event: Event) -> Option<Event> {
+        match &event {
+            Event::Host { node, .. } if self.network.is_asleep(*node) => {
+                self.hosts[*node].sleeping.push_back(event);
+                None
+            }
+            Event::Daemon { node, life, what } => {
+                let host = &mut self.hosts[*node];
+                if host.daemon.is_none() || self.ctx.life(*node) != *life {
+                    return None;
+                }
+                let stands = host.frozen || self.network.is_asleep(*node);
+                if stands || (host.disk.stuck && what.is_for_flows()) {
+                    host.stalled.push_back(event);
+                    return None;
+                }
+                Some(event)
+            }
+            _ => Some(event),
+        }
+    }
+}
+
+/// A watchdog device resets its machine, unless it was fed meanwhile.
+fn watch(world: &mut World, node: usize) {
+    let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
+    let is_over = host.guard.watchdog.as_mut().is_some_and(|device| device.is_over(ctx));
+    if is_over {
+        world.checks.note("I-WD", watchdog_reset::reset(host, ctx));
+        ctx.log(node, "the watchdog resets the machine");
+        host.cut_power(&mut world.network, ctx);
+        ctx.after(BOOT_MS, Event::Fault(Box::new(Fault::PowerBack { node })));
+    }
+}
+
+/// As [`World::happen`].
+fn happen_to_daemon(world: &mut World, node: usize, what: DaemonEvent) -> bool {
+    match what {
+        DaemonEvent::Tick => {
+            let is_idle = consensus::feed(world, node, Input::Tick);
+            if let Some(daemon) = &world.hosts[node].daemon {
+                let every = daemon.core.tick_every();
+                let wait = world.ctx.until_local(world.hosts[node].clock, every);
+                world.ctx.for_daemon(node, wait, DaemonEvent::Tick);
+            }
+            return is_idle;
+        }
+        DaemonEvent::Input(input) => return consensus::feed(world, node, *input),
+        DaemonEvent::Observe => return monitor::observe(world, node),
+        DaemonEvent::Fresh { round } => return monitor::poll(world, node, round),
+        DaemonEvent::Polled { round, number, sql } => {
+            return monitor::end_poll(world, node, (round, number), *sql);
+        }
+        DaemonEvent::Notify => return world.flows(node).notify(),
+        DaemonEvent::LoopWait => {
+            let is_idle = world.flows(node).notify();
+            slot_maintenance::keep_slots(world, node);
+            let host = &world.hosts[node];
+            let wait = world.ctx.until_local(host.clock, host.loop_wait_ms(&world.ctx));
+            world.ctx.for_daemon(node, wait, DaemonEvent::LoopWait);
+            return is_idle;
+        }
+        DaemonEvent::GuardFound => world.hosts[node].find_guard(&mut world.ctx),
+        DaemonEvent::PostgresDied => monitor::postgres_died(world, node),
+        DaemonEvent::Work { serial, token } => operations::proceed(world, node, serial, token),
+        DaemonEvent::Wake { serial, visit, delay } => {
+            world.flows(node).answer(serial, Answer::Elapsed { visit, delay });
+        }
+        DaemonEvent::Late { serial, visit } => world.flows(node).answer_late(serial, visit),
+    }
+    false
+}
+
+fn happen_on_host(world: &mut World, node: usize, what: HostEvent) {
+    let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
+    match what {
+        HostEvent::StartDaemon => startup::start_daemon(world, node),
+        HostEvent::Flush { boot } => host.flush_log(boot, ctx),
+        HostEvent::GuardWake { guard } => host.guard.wake(guard, host.postgres.runs(), ctx),
+        HostEvent::GuardKill { guard } => host.guard_kills(guard, ctx),
+        HostEvent::PgReady { generation } => postmaster::ready(world, node, generation),
+        HostEvent::PgPromoted { generation } => postmaster::promoted(world, node, generation),
+        HostEvent::PgStopped { generation, clean } => {
+            postmaster::stopped(world, node, generation, clean);
+        }
+        HostEvent::NamesInForce { generation } => commits::names_in_force(world, node, generation),
+        HostEvent::WalFlush { generation } => commits::flush(world, node, generation),
+        HostEvent::Stream => replication::stream(world, node),
+        HostEvent::Ack { generation, from, flushed } => {
+            commits::standby_flushed(world, node, generation, (from, flushed));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::situation;
+    use crate::model::host::Host;
+    use crate::plan::{Plan, Wanted};
+    use crate::postgres::ByHand;
+    use crate::testing::quiet_cluster;
+    use surus_pure::cluster::state::ClusterState;
+
+    /// All that the checks of every event read, as far as an event for a daemon can change it.
+    fn judged(world: &World) -> Vec<(Option<ClusterState>, String)> {
+        let names_others = world.hosts.iter().any(|host| host.postgres.is_made_by_hand());
+        world.hosts.iter().map(|host| judged_of(host, names_others)).collect()
+    }
+
+    /// The same of one host. Facts of others count where it has to name one.
+    fn judged_of(host: &Host, names_others: bool) -> (Option<ClusterState>, String) {
+        let core = host.daemon.as_ref().map(|daemon| &daemon.core);
+        let hears = core.filter(|_| names_others);
+        let group = core.and_then(|core| core.group()).filter(|group| group.is_leader());
+        let respects = core.and_then(|core| core.lease_not_before());
+        let gone: Vec<u64> = hears.into_iter().flat_map(|core| core.disconnected()).collect();
+        let heard = hears.into_iter().flat_map(|core| core.heard().values());
+        let heard: Vec<u64> = heard.map(|heard| heard.facts.serial).collect();
+        let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows).map(|flow| {
+            let work = flow.work.as_ref().map(|work| (work.visit, work.operation.is_some()));
+            (flow.serial, flow.frame.machine().state(), flow.frame.machine().visit(), work)
+        });
+        let flows: Vec<_> = flows.collect();
+        let (postgres, guard) = (&host.postgres, &host.guard);
+        let server = (postgres.runs(), postgres.is_writable(), postgres.is_made_by_hand());
+        let guarded = (guard.epoch(), guard.right_until, guard.waking_until);
+        let voted = host.disk.log.hard_state.as_ref().map(|state| state.term);
+        let term = group.map(|group| group.term());
+        let text = format!(
+            "{term:?} {respects:?} {gone:?} {heard:?} {flows:?} {server:?} {guarded:?} {voted:?}"
+        );
+        (core.map(|core| core.cluster().clone()), text)
+    }
+
+    /// Else the checks would overlook what it has changed. In these seeds clients write little.
+    #[test]
+    fn events_that_are_not_judged_have_changed_nothing() {
+        for seed in [11, 20] {
+            let wanted = Wanted { nodes: Some(3), ..Wanted::default() };
+            let mut world = World::new(Plan::drawn_as(seed, &wanted));
+            let mut known = judged(&world);
+            let (mut idle, mut others) = (0, 0);
+            for _ in 0..8_000 {
+                let event = world.ctx.next_event().and_then(|event| world.unless_it_waits(event));
+                let Some(event) = event else { continue };
+                let name = format!("{event:?}");
+                let is_idle = world.happen(event);
+                let now = judged(&world);
+                assert!(!is_idle || now == known, "seed {seed}, {} ms: {name}", world.ctx.now);
+                *(if is_idle { &mut idle } else { &mut others }) += 1;
+                known = now;
+                per_event::check(&mut world).expect("every promise is kept");
+            }
+            assert!(idle > others, "seed {seed}: {others} of {} events are judged", idle + others);
+        }
+    }
+
+    /// Every node that hears of it has to name it.
+    #[test]
+    fn facts_are_judged_beside_a_primary_that_was_made_by_hand() {
+        let (mut world, leader) = quiet_cluster();
+        let at = (leader + 1) % 3;
+        assert!(monitor::poll_at_once(&mut world, at, 0));
+        let server = world.hosts[leader].postgres.server.as_mut().expect("it runs");
+        server.by_hand = Some(ByHand { pause: 1, epoch: 1, node: 1 });
+        assert!(!monitor::poll_at_once(&mut world, at, 0));
+    }
+
+    /// The flows are notified of each renewal of the lease, and of each beat.
+    #[test]
+    fn a_situation_is_not_made_again_of_the_same_values() {
+        let (mut world, leader) = quiet_cluster();
+        let mut basis = |change: &dyn Fn(&mut Host)| {
+            world.ctx.now += 1;
+            change(&mut world.hosts[leader]);
+            situation::basis(&world.hosts[leader], &world.ctx).expect("its daemon runs")
+        };
+        let known = basis(&|_| {});
+        assert!(basis(&|_| {}) == known, "only time has passed");
+        let orders = |host: &mut Host| {
+            host.daemon.iter_mut().for_each(|daemon| daemon.requests.restart = true);
+        };
+        assert!(basis(&orders) != known);
+    }
+}

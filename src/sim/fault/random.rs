@@ -1,0 +1,126 @@
+//! Single faults from randomness.
+use super::{Fault, Tag, Target};
+use crate::engine::rng::Rng;
+use crate::model::disk::JournalFate;
+use crate::plan::config_changes::Settings;
+use surus_pure::cluster::Millis;
+
+/// One fault of these kinds, of any kind where none is named.
+pub fn draw_of(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
+    loop {
+        let fault = draw(rng, nodes, ttl_ms);
+        if fault.is_one_of(kinds) || !kinds.iter().any(|kind| DRAWN.contains(&kind.as_str())) {
+            return fault;
+        }
+    }
+}
+
+/// The kinds that [`draw`] gives; the other site's faults are drawn elsewhere.
+pub const DRAWN: [&str; 11] = [
+    "kill_daemon",
+    "freeze",
+    "power_cut",
+    "kill_postgres",
+    "cut_one_way",
+    "isolate",
+    "stick_disk",
+    "journal",
+    "switchover",
+    "stop",
+    "reinitialize",
+];
+
+/// The kinds that a plan adds by itself: the faults of a standby cluster's other site, lag, and an operator. The last two
+/// come only where they are asked for.
+pub const ADDED: [&str; 24] = [
+    "order",
+    "patch",
+    "pause",
+    "promote_by_hand",
+    "start_by_hand",
+    "tag",
+    "sites_change",
+    "remote_down",
+    "remote_replaced",
+    "section_slips",
+    "stall_streams",
+    "restart",
+    "cancel_build",
+    "fail_operations",
+    "hang_operations",
+    "remove_data",
+    "sleep",
+    "wipe_state",
+    "replace",
+    "comes_late",
+    "stranger",
+    "both_sites_write",
+    "remove_alive",
+    "move_node",
+];
+
+/// One fault; long ones outlast the lease.
+pub fn draw(rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
+    let ms = match rng.below(4) {
+        3 => rng.between(ttl_ms * 95 / 100, ttl_ms * 120 / 100), // it ends when the lease does
+        0 => rng.between(20, ttl_ms / 2),
+        1 => rng.between(ttl_ms / 2, 2 * ttl_ms),
+        _ => rng.between(ttl_ms, 5 * ttl_ms),
+    };
+    let target = Target::draw(rng, nodes);
+    let (from, to) = (rng.below(nodes), rng.below(nodes));
+    match rng.below(18) {
+        0..=2 => Fault::KillDaemon { target, back_ms: ms },
+        3..=4 => Fault::Freeze { target, ms },
+        5..=6 => Fault::PowerCut { target, ms },
+        7..=8 => Fault::KillPostgres { target },
+        9 => Fault::CutOneWay { from, to: if to == from { (from + 1) % nodes } else { to }, ms },
+        10..=12 => Fault::Isolate { target, ms },
+        13 => Fault::StickDisk { target, ms },
+        14 => Fault::Journal { target, fate: fate(rng) },
+        15 => Fault::Switchover,
+        16 => Fault::Stop { target, ms },
+        _ => Fault::Reinitialize { target },
+    }
+}
+
+fn fate(rng: &mut Rng) -> JournalFate {
+    match rng.below(5) {
+        0 | 1 => JournalFate::DiesBefore,
+        2 | 3 => JournalFate::DiesAfter,
+        _ => JournalFate::Refuses,
+    }
+}
+
+/// A switchover or failover to a member, most of them for later.
+pub fn order(rng: &mut Rng, nodes: usize) -> Fault {
+    let target = Target::Node(rng.below(nodes));
+    let failover = rng.in_thousand(300);
+    let in_ms = [0, 2_000, 600_000][rng.below(3)];
+    Fault::Order { target, failover, in_ms }
+}
+
+/// A change of one or two settings.
+pub fn patch(rng: &mut Rng, standby: bool) -> Fault {
+    Fault::Patch(Settings::drawn(rng, standby))
+}
+
+/// Another tag for one member.
+pub fn tag(rng: &mut Rng, nodes: usize) -> Fault {
+    Fault::Tag { target: Target::draw(rng, nodes), tag: Tag::drawn(rng) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// A person may ask for exactly what randomness can give.
+    #[test]
+    fn every_kind_that_is_drawn_is_listed_and_the_other_way_round() {
+        let mut rng = Rng::new(1);
+        let drawn: BTreeSet<String> = (0..2000).map(|_| draw(&mut rng, 3, 3000).kind()).collect();
+        assert_eq!(drawn, DRAWN.iter().map(|kind| kind.to_string()).collect());
+    }
+}

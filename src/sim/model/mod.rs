@@ -1,0 +1,12 @@
+//! Models of the environment: hosts, disks, networks and clients.
+pub mod client;
+pub mod consumer;
+pub mod daemon;
+pub mod disk;
+pub mod guard;
+pub mod host;
+pub mod link;
+pub mod network;
+pub(crate) mod power_loss;
+pub mod remote_site;
+pub mod watchdog;

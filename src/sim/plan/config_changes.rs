@@ -1,0 +1,207 @@
+//! Settings of the dynamic configuration that an operator changes while the cluster runs.
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::engine::rng::Rng;
+
+/// One PATCH of the dynamic configuration; times in seconds, as the operator writes them. `None` leaves
+/// a setting as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    /// The lease's time, in s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<u64>,
+    /// The time between two HA cycles, in s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loop_wait: Option<u64>,
+    /// The time for which an operation is tried again, in s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_timeout: Option<u64>,
+    /// WAL that a new leader may lack, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maximum_lag_on_failover: Option<u64>,
+    /// WAL that a synchronous standby may lack, in bytes; -1 for any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maximum_lag_on_syncnode: Option<i64>,
+    /// Commits wait for synchronous standbys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synchronous_mode: Option<Mode>,
+    /// Commits wait also where there is no synchronous standby.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synchronous_mode_strict: Option<bool>,
+    /// Synchronous standbys, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synchronous_node_count: Option<u64>,
+    /// The time that a crashed primary has to start again, in s; 0 for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary_start_timeout: Option<u64>,
+    /// The time that an orderly stop of a synchronous primary has, in s; 0 for the usual one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary_stop_timeout: Option<u64>,
+    /// Only members on the newest timeline may lead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_timeline: Option<bool>,
+    /// A leader without a majority goes on while the others promise to wait.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failsafe_mode: Option<bool>,
+    /// Members that vote in Raft, at most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub voters_max: Option<u64>,
+    /// Rows of the history that are kept; 0 for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_timelines_history: Option<u64>,
+    /// The time for which a slot stays whose member is silent or gone, in s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_slots_ttl: Option<u64>,
+    /// The silence after which a voter that is in the way of the next failure loses its vote, in s; 0 for never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_voter_timeout: Option<u64>,
+}
+
+/// `synchronous_mode` as the operator writes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Mode {
+    /// On or off.
+    Is(bool),
+    /// `quorum`.
+    Any(Quorum),
+}
+
+/// The one word beside true and false.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Quorum {
+    Quorum,
+}
+
+impl Mode {
+    fn drawn(rng: &mut Rng) -> Mode {
+        match rng.below(10) {
+            0..4 => Mode::Is(false),
+            4..7 => Mode::Is(true),
+            _ => Mode::Any(Quorum::Quorum),
+        }
+    }
+}
+
+impl Settings {
+    /// One setting, and in three of ten changes another one with it; the ttl most often.
+    pub fn drawn(rng: &mut Rng, standby: bool) -> Settings {
+        let mut settings = Settings::default();
+        settings.draw_one(rng, standby);
+        if rng.in_thousand(300) {
+            settings.draw_one(rng, standby);
+        }
+        settings
+    }
+
+    /// Absent on purpose: `join_requires_token`, as the simulator writes no token for a node that
+    /// has lost its state; and fewer than three voters, of which none may lose its state.
+    fn draw_one(&mut self, rng: &mut Rng, standby: bool) {
+        match rng.below(24) {
+            0 | 1 => self.loop_wait = Some([1, 2, 5][rng.below(3)]),
+            2 => self.retry_timeout = Some([1, 3][rng.below(2)]),
+            3 | 4 => self.maximum_lag_on_failover = Some([960, 1_048_576][rng.below(2)]),
+            5 => self.maximum_lag_on_syncnode = Some([-1, 960, 9_600][rng.below(3)]),
+            // What a standby cluster acknowledges is the other site's.
+            6..=8 if !standby => self.synchronous_mode = Some(Mode::drawn(rng)),
+            9 | 10 if !standby => self.synchronous_mode_strict = Some(rng.in_thousand(500)),
+            11 | 12 if !standby => self.failsafe_mode = Some(rng.in_thousand(500)),
+            13 => self.synchronous_node_count = Some(1 + rng.below(2) as u64),
+            14 => self.primary_start_timeout = Some([0, 2, 300][rng.below(3)]),
+            15 => self.primary_stop_timeout = Some([0, 2, 20][rng.below(3)]),
+            16 => self.check_timeline = Some(rng.in_thousand(700)),
+            17 => self.voters_max = Some([3, 5][rng.below(2)]),
+            18 => self.max_timelines_history = Some(rng.below(3) as u64),
+            22 => self.dead_voter_timeout = Some([0, 2, 20][rng.below(3)]),
+            23 => self.member_slots_ttl = Some([5, 60][rng.below(2)]),
+            _ => self.ttl = Some([2, 2, 3, 5, 30, 30][rng.below(6)]),
+        }
+    }
+
+    /// The body of the PATCH request.
+    pub fn patch(self) -> Value {
+        serde_json::to_value(self).unwrap_or_else(|_| Value::Object(Map::new()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use surus_pure::config::Dynamic;
+
+    /// Keys of the dynamic configuration that are not changed here, and why.
+    const OTHERS: [(&str, &str); 13] = [
+        ("pause", "a fault of its own"),
+        ("standby_cluster", "faults of their own: `sites_change` and `section_slips`"),
+        ("postgresql", "the plan has the settings of all servers"),
+        ("slots", "the permanent slots of a plan stay, so that each change of the leader has them"),
+        ("permanent_slots", "another name of `slots`"),
+        ("permanent_replication_slots", "another name of `slots`"),
+        ("slots_copy", "simulated replicas restart for their copies at once"),
+        ("ignore_slots", "no simulated tool makes slots"),
+        ("join_requires_token", "the simulator writes no token"),
+        ("rekey_after", "a simulated member has another key only with another state directory"),
+        ("master_start_timeout", "another name of `primary_start_timeout`"),
+        ("master_stop_timeout", "another name of `primary_stop_timeout`"),
+        ("primary_race_backoff", "it has no effect"),
+    ];
+
+    /// A new key is not forgotten here.
+    #[test]
+    fn every_key_is_changed_or_has_its_reason() {
+        let others: BTreeSet<String> = OTHERS.iter().map(|(key, _)| key.to_string()).collect();
+        let known: BTreeSet<String> = Dynamic::KEYS.iter().map(|key| key.to_string()).collect();
+        assert!(keys(all()).is_disjoint(&others));
+        assert_eq!(&keys(all()) | &others, known);
+    }
+
+    /// Every field has a value: a new one is not forgotten here.
+    fn all() -> Settings {
+        Settings {
+            ttl: Some(9),
+            loop_wait: Some(1),
+            retry_timeout: Some(1),
+            maximum_lag_on_failover: Some(960),
+            maximum_lag_on_syncnode: Some(960),
+            synchronous_mode: Some(Mode::Any(Quorum::Quorum)),
+            synchronous_mode_strict: Some(true),
+            synchronous_node_count: Some(2),
+            primary_start_timeout: Some(2),
+            primary_stop_timeout: Some(2),
+            check_timeline: Some(true),
+            failsafe_mode: Some(true),
+            voters_max: Some(3),
+            max_timelines_history: Some(1),
+            member_slots_ttl: Some(5),
+            dead_voter_timeout: Some(2),
+        }
+    }
+
+    fn keys(settings: Settings) -> BTreeSet<String> {
+        settings.patch().as_object().into_iter().flat_map(Map::keys).cloned().collect()
+    }
+
+    /// One that is misspelt would change nothing, and no run would notice.
+    #[test]
+    fn every_setting_is_one_of_the_dynamic_configuration() {
+        let read = Dynamic::from_value(Some(&all().patch()));
+        assert_eq!(read.warnings, Vec::<String>::new());
+        assert!(read.synchronous_mode_strict && read.failsafe_mode && read.check_timeline);
+    }
+
+    #[test]
+    fn every_setting_changes_alone_and_with_another_one() {
+        let (mut rng, mut alone, mut paired) = (Rng::new(1), BTreeSet::new(), BTreeSet::new());
+        for _ in 0..5_000 {
+            let drawn = keys(Settings::drawn(&mut rng, false));
+            let known = if drawn.len() == 1 { &mut alone } else { &mut paired };
+            known.extend(drawn);
+        }
+        assert_eq!((&alone, &paired), (&keys(all()), &keys(all())));
+    }
+}

@@ -1,0 +1,272 @@
+//! A scenario: a cluster's settings, a story of faults, and what must come of it, as a file.
+//!
+//! ```yaml
+//! scenario: The leader's host dies.
+//! source: users-and-peers 4.3, 24
+//! cluster: {nodes: 3, seed: 7, config: {ttl: 3, loop_wait: 1, synchronous_mode: true}}
+//! story:
+//!   - {at_ms: 9950, expect: {leader: some}}
+//!   - {at_ms: 10000, fault: {power_cut: {target: leader, ms: 300000}}}
+//!   - {at_ms: 15000, expect: {leader: another, lost: 0}}
+//! ```
+//!
+//! Everything under `cluster` has a default ([`Plan::quiet`]); `config` is the dynamic configuration as
+//! the founder writes it. All seven promises are checked
+//! besides, and after `heal_at` the cluster has to become well.
+use serde::{Deserialize, Serialize};
+use serde_saphyr::Spanned;
+
+use super::Plan;
+use crate::check::Violation;
+use crate::engine::world::World;
+use crate::fault::Fault;
+use crate::runner::run::{self, Failure, Summary};
+use surus_pure::cluster::Millis;
+use surus_pure::problem::{Problem, problem};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    scenario: String,
+    #[serde(default)]
+    source: String,
+    #[serde(default)]
+    cluster: Plan,
+    story: Vec<Spanned<Moment>>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Moment {
+    at_ms: Millis,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fault: Option<Fault>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expect: Option<Expect>,
+}
+
+/// Expectations at one moment; what is not named is not checked.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Expect {
+    /// `some`, `none`, `same` or `another` than at the last check, or a node, `n1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The timeline of the server that accepts writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<u32>,
+    /// Promotions so far, the first start included.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotions: Option<u64>,
+    /// Copies of a data directory that were completed so far.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u64>,
+    /// Acknowledged commits that are gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Members that vote in Raft.
+    pub voters: Option<usize>,
+    /// Replication slots of the server that accepts writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slots: Option<usize>,
+    /// How often the consumers of logical slots have begun, the first time included.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_begins: Option<u64>,
+    /// True when one member accepts writes and all others stream from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub well: Option<bool>,
+    /// True when the cluster has its identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initialized: Option<bool>,
+}
+
+/// A story that can be run.
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    /// One sentence for people.
+    pub title: String,
+    /// The origin of the story; may be empty.
+    pub source: String,
+    /// The cluster and its faults.
+    pub plan: Plan,
+    /// Expectations, and the real time of each, in ms.
+    pub expects: Vec<(Millis, Expect)>,
+}
+
+impl Scenario {
+    /// Reads a file's text.
+    ///
+    /// # Errors
+    /// One sentence with line and column.
+    pub fn parse(text: &str) -> Result<Scenario, Problem> {
+        let file: File = serde_saphyr::from_str(text).map_err(|error| plain(&error))?;
+        let (mut plan, mut expects) = (file.cluster, Vec::new());
+        if plan.nodes == 0 || plan.nodes > NODES_MAX {
+            return Err(problem!("cluster.nodes is {}: write 1 to {NODES_MAX}", plan.nodes));
+        }
+        plan.ppm.resize(plan.nodes, 0);
+        for moment in file.story {
+            let place = moment.referenced;
+            let Moment { at_ms, fault, expect } = moment.value;
+            let wrong = |what: &str| {
+                Err(problem!("line {} column {}: {what}", place.line(), place.column()))
+            };
+            match &fault {
+                Some(fault) if fault.numbers().iter().any(|node| *node >= plan.nodes) => {
+                    return wrong(&format!("there are only n0 to n{}", plan.nodes - 1));
+                }
+                None if expect.is_none() => return wrong("neither `fault` nor `expect`"),
+                _ => {}
+            }
+            plan.faults.extend(fault.map(|fault| (at_ms, fault)));
+            expects.extend(expect.map(|expect| (at_ms, expect)));
+        }
+        expects.sort_by_key(|(at, _)| *at);
+        plan.read_config();
+        Ok(Scenario { title: file.scenario, source: file.source, plan, expects })
+    }
+
+    /// The file's text that parses to this.
+    pub fn text(&self) -> String {
+        let faults = self.plan.faults.iter().map(|(at_ms, fault)| Moment {
+            at_ms: *at_ms,
+            fault: Some(*fault),
+            expect: None,
+        });
+        let expects = self.expects.iter().map(|(at_ms, expect)| Moment {
+            at_ms: *at_ms,
+            fault: None,
+            expect: Some(expect.clone()),
+        });
+        let mut story: Vec<Moment> = faults.chain(expects).collect();
+        story.sort_by_key(|moment| moment.at_ms);
+        let file = serde_json::json!({
+            "scenario": self.title, "source": self.source, "cluster": self.plan, "story": story,
+        });
+        serde_saphyr::to_string(&file).unwrap_or_else(|error| error.to_string())
+    }
+
+    /// Runs it to its end.
+    ///
+    /// # Errors
+    /// The promise or the expectation that was broken.
+    pub fn run(&self, verbose: bool) -> Result<Summary, Box<Failure>> {
+        let mut expects = self.expects.iter();
+        let mut next = expects.next();
+        let mut led_by = None;
+        run::watched(self.plan.clone(), verbose, &mut |world: &mut World, before: Millis| {
+            while let Some((at, expect)) = next.filter(|(at, _)| *at < before) {
+                expect.judge(world, &mut led_by).map_err(|what| Violation {
+                    promise: "expectation",
+                    what: format!("at {at} ms {what}"),
+                })?;
+                next = expects.next();
+            }
+            Ok(next.is_none())
+        })
+    }
+}
+
+/// The largest cluster that can be simulated.
+const NODES_MAX: usize = 9;
+
+/// The parser's error without its drawing of the place: `line 3 column 23: unknown variant …`.
+pub fn plain(error: &serde_saphyr::Error) -> String {
+    let text = error.to_string();
+    text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+}
+
+impl Expect {
+    fn judge(&self, world: &World, led_by: &mut Option<usize>) -> Result<(), Problem> {
+        let leader = world.leader();
+        if let Some(wanted) = &self.leader {
+            let name = |node: Option<usize>| node.map_or("nobody".into(), |n| format!("n{n}"));
+            let holds = match wanted.as_str() {
+                "some" => leader.is_some(),
+                "none" => leader.is_none(),
+                "same" => leader.is_some() && leader == *led_by,
+                "another" => leader.is_some() && leader != *led_by,
+                node => name(leader) == node,
+            };
+            if !holds {
+                let (now, old) = (name(leader), name(*led_by));
+                return Err(problem!("{now} leads, not {wanted} (last look: {old})"));
+            }
+        }
+        *led_by = leader.or(*led_by);
+        let cluster = leader.and_then(|at| world.hosts[at].postgres.cluster());
+        let voters = leader.and_then(|at| world.hosts[at].daemon.as_ref());
+        let voters = voters.and_then(|d| d.core.group().map(|group| group.voters().len()));
+        same("the timeline", self.timeline, cluster.map(|c| c.wal.timeline()))?;
+        same("promotions", self.promotions, Some(world.checks.promotions))?;
+        same("copies", self.copies, Some(world.checks.copies))?;
+        same("commits lost", self.lost, Some(world.checks.lost()))?;
+        same("voters", self.voters, voters)?;
+        same("slots", self.slots, cluster.map(|c| c.slots.all.len()))?;
+        let begins = world.client.consumers.values().map(|consumer| consumer.begins).sum::<u64>();
+        same("beginnings of consumers", self.consumer_begins, Some(begins))?;
+        same("initialized", self.initialized, Some(world.checks.identity.is_some()))?;
+        match (self.well, world.missing()) {
+            (Some(true), Some(missing)) => Err(missing.into()),
+            (Some(false), None) => Err("all is well".into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn same<T: PartialEq + std::fmt::Debug>(
+    what: &str,
+    wanted: Option<T>,
+    found: Option<T>,
+) -> Result<(), Problem> {
+    if wanted.is_none() || wanted == found {
+        return Ok(());
+    }
+    Err(problem!("{what}: {found:?}, not {wanted:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Scenario;
+
+    const WELL: &str = "scenario: x\nstory:\n  - {at_ms: 10000, fault: switchover}\n";
+
+    #[test]
+    fn what_is_written_reads_as_it_was() {
+        let text = format!("{WELL}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
+        let one = Scenario::parse(&text).expect("it reads");
+        let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
+        assert_eq!((one.plan, one.expects), (two.plan, two.expects));
+    }
+
+    #[test]
+    fn mistakes_are_told_with_line_and_column() {
+        for (text, words) in [
+            ("scenario: x\nstory:\n  - {at_ms: 1, fault: swichover}\n", "line 3 column 23"),
+            ("scenario: x\nstory:\n  - {at_ms: 1}\n", "line 3 column 5: neither"),
+            (
+                "scenario: x\nstory:\n  - {at_ms: 1, fault: {freeze: {target: n12, ms: 4}}}\n",
+                "n0 to n2",
+            ),
+            (
+                "scenario: x\nstory:\n  - {at_ms: 1, fault: {freeze: {target: me, ms: 4}}}\n",
+                "`me` is nobody",
+            ),
+            ("scenario: x\ncluster: {nods: 3}\nstory: []\n", "nods"),
+            ("scenario: [\n", "line 1 column 11"),
+        ] {
+            let error = Scenario::parse(text).expect_err(text);
+            assert!(error.says(words) && error.says("line"), "{text}: {error}");
+            assert_eq!(error.to_string().lines().count(), 1, "{error}");
+        }
+    }
+
+    #[test]
+    fn an_expectation_that_does_not_hold_is_told() {
+        let text = format!("{WELL}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
+        let text = text.replace("story:\n", "story:\n  - {at_ms: 9000, expect: {leader: some}}\n");
+        let failure = Scenario::parse(&text).expect("it reads").run(false).expect_err("it moved");
+        assert!(failure.violation.what.contains("not same"), "{failure}");
+    }
+}

@@ -1,0 +1,199 @@
+//! Commits: from a client's transaction to its acknowledgement.
+//!
+//! A commit waits for the flush of the primary's own WAL, and for synchronous standbys once the
+//! checkpointer has read that some are named.
+use super::{Sender, Server};
+use crate::check::safety::{durability, leader_completeness, strict_sync};
+use crate::engine::event::{Event, HostEvent};
+use crate::engine::world::{World, newest};
+use crate::model::client::Commit;
+use crate::model::host::Host;
+use surus_pure::postgres::guc::sync_standby_names;
+
+/// The time after which a flush that waits for a stuck disk is tried again, in ms.
+const STUCK_MS: u64 = 50;
+
+/// The clients give a transaction to every primary that takes writes, and do so again after a while.
+pub fn write(world: &mut World) {
+    let wait = world.ctx.rng.between(5, world.ctx.plan.write_ms_max);
+    world.ctx.after(wait, Event::Client);
+    if world.checks.identity.is_none() {
+        return;
+    }
+    for at in 0..world.hosts.len() {
+        let host = &world.hosts[at];
+        let writes = host.postgres.takes_writes() && !world.network.is_asleep(at);
+        if !writes || !world.is_of_this_cluster(host) {
+            continue;
+        }
+        let id = world.ctx.fresh();
+        world.client.writes += 1;
+        let postgres = &mut world.hosts[at].postgres;
+        let Some(cluster) = postgres.cluster_mut() else { continue };
+        cluster.wal.push(cluster.wal.timeline(), id);
+        let index = cluster.wal.len() - 1;
+        postgres.server.iter_mut().for_each(|server| server.waiting.push_back((index, id)));
+        flush_soon(world, at);
+    }
+}
+
+/// A commit asks for its flush; later ones go along with it.
+fn flush_soon(world: &mut World, at: usize) {
+    let is_stuck = world.hosts[at].data_is_stuck(&world.ctx);
+    let (postgres, ctx) = (&mut world.hosts[at].postgres, &mut world.ctx);
+    if ctx.plan.wal_flush_ms_max == 0 && !is_stuck {
+        postgres.flush_all();
+        return release(world, at);
+    }
+    let wait = ctx.rng.between(0, ctx.plan.wal_flush_ms_max);
+    let Some(server) = &mut postgres.server else { return };
+    if !std::mem::replace(&mut server.flush_is_due, true) {
+        ctx.on_host(at, wait, HostEvent::WalFlush { generation: server.generation });
+    }
+}
+
+/// The primary flushes its WAL, unless the disk under it is stuck: that of the daemon's state may be another one.
+pub fn flush(world: &mut World, at: usize, generation: u64) {
+    let host = &mut world.hosts[at];
+    if !host.postgres.is_generation(generation) {
+        return;
+    }
+    if host.data_is_stuck(&world.ctx) {
+        return world.ctx.on_host(at, STUCK_MS, HostEvent::WalFlush { generation });
+    }
+    host.postgres.server.iter_mut().for_each(|server| server.flush_is_due = false);
+    host.postgres.flush_all();
+    release(world, at);
+}
+
+/// The primary learns how many records a standby has flushed.
+pub fn standby_flushed(
+    world: &mut World,
+    at: usize,
+    generation: u64,
+    (from, flushed): (usize, usize),
+) {
+    let seen_at = world.ctx.now;
+    let server = world.hosts[at].postgres.server.as_mut();
+    let Some(server) = server.filter(|server| server.generation == generation) else { return };
+    server.senders.insert(from, Sender { flushed, seen_at });
+    release(world, at);
+}
+
+/// The checkpointer has read its files: from now on commits wait for standbys, or do not.
+pub fn names_in_force(world: &mut World, at: usize, generation: u64) {
+    let postgres = &mut world.hosts[at].postgres;
+    if !postgres.is_generation(generation) {
+        return;
+    }
+    let cluster = postgres.cluster();
+    let waits = cluster.is_some_and(|cluster| !cluster.synchronous_standby_names.is_empty());
+    postgres.server.iter_mut().for_each(|server| server.waits = waits);
+    release(world, at);
+}
+
+/// Acknowledges every commit that waits for nothing any more.
+pub fn release(world: &mut World, at: usize) {
+    let host = &world.hosts[at];
+    let may_end = host.postgres.server.as_ref().is_some_and(may_end_waiting);
+    if !may_end || !host.postgres.takes_writes() {
+        return;
+    }
+    let (own, theirs) = (host.postgres.flushed(), flushed_by_standbys(&world.hosts, host));
+    let flushed = theirs.map_or(own, |theirs| theirs.min(own));
+    let epoch = host.guard.epoch();
+    // The log knows the synchronous standbys of this leader: from then on nothing may be lost.
+    let protected = epoch.is_some_and(|of| world.checks.synchronous_epochs.contains(&of));
+    let (now, epoch) = (world.ctx.now, epoch.unwrap_or(0));
+    // In the moment in which a suspended host goes on, P2 rests on synchronous standbys: a leader
+    // that waits for none, while another has its lease, acknowledges what is lost.
+    let wakes = now < host.guard.waking_until;
+    let deposed = || newest(&world.hosts).is_some_and(|core| core.cluster().epoch > epoch);
+    let excused = wakes && (!protected || theirs.is_none() && deposed());
+    let counts = !excused && !host.postgres.is_made_by_hand();
+    let mut acknowledged = false;
+    let Some(server) = &mut world.hosts[at].postgres.server else { return };
+    while let Some((index, id)) = server.waiting.front().copied().filter(|w| w.0 < flushed) {
+        server.waiting.pop_front();
+        acknowledged = true;
+        if counts {
+            world.client.commits.push(Commit { id, index, at: now, node: at, epoch, protected });
+        }
+    }
+    server.has_acknowledged |= acknowledged;
+    if acknowledged && protected {
+        let finding = durability::acknowledged(world, at);
+        world.checks.note("P2", finding);
+        let finding = theirs.and_then(|_| leader_completeness::acknowledged(world, at));
+        world.checks.note("P2", finding);
+    }
+    if acknowledged {
+        strict_sync::acknowledged(world, at, theirs.is_some());
+    }
+}
+
+/// False where no commit waits, or the first goes on waiting for certain: no standby has it.
+fn may_end_waiting(server: &Server) -> bool {
+    let has_it = |index: usize| server.senders.values().any(|sender| sender.flushed > index);
+    server.waiting.front().is_some_and(|(index, _)| !server.waits || has_it(*index))
+}
+
+/// Records that enough synchronous standbys have flushed; `None` when commits wait for none.
+fn flushed_by_standbys(hosts: &[Host], primary: &Host) -> Option<usize> {
+    let server = primary.postgres.server.as_ref().filter(|server| server.waits)?;
+    let named = sync_standby_names::read(&primary.postgres.cluster()?.synchronous_standby_names);
+    // None is named any more, and the checkpointer has not read that yet.
+    let Some((number, names)) = named else { return Some(0) };
+    let of = |name: &String| {
+        let sender = server.senders.iter().find(|(other, _)| hosts[**other].name == *name);
+        sender.map(|(_, sender)| sender.flushed)
+    };
+    // Surus lets PostgreSQL wait for all that it names, or for any `number` of them.
+    let mut flushed: Vec<usize> = names.iter().filter_map(of).collect();
+    flushed.sort_by_key(|flushed| std::cmp::Reverse(*flushed));
+    Some(flushed.get(number - 1).copied().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::Postgres;
+    use crate::postgres::data_directory::{Cluster, Data};
+    use crate::postgres::wal::Wal;
+    use crate::testing::quiet_cluster;
+
+    /// The third record is the first that waits.
+    #[test]
+    fn a_commit_is_looked_at_when_it_may_be_acknowledged() {
+        let may_end = |waits: bool, flushed: usize| {
+            let mut postgres = Postgres::new();
+            postgres.data = Data::Present(Cluster::whole(7, Wal::default(), false));
+            postgres.start(false, None);
+            let server = postgres.server.as_mut().expect("it was started");
+            assert!(!may_end_waiting(server), "none waits");
+            server.waits = waits;
+            server.waiting.extend([(2, 70), (3, 71)]);
+            server.senders.insert(1, Sender { flushed, seen_at: 0 });
+            may_end_waiting(server)
+        };
+        assert!(may_end(false, 0), "it waits for no standby");
+        assert_eq!([may_end(true, 2), may_end(true, 3)], [false, true]);
+    }
+
+    /// Clients hung wherever the daemon's log did; and where flushes take no time, a disk that hangs took commits.
+    #[test]
+    fn commits_wait_for_the_disk_under_the_data_alone() {
+        let (mut world, leader) = quiet_cluster();
+        world.hosts[leader].disk.stuck = true;
+        for (one_disk, flush_ms_max) in [(false, 0), (true, 0), (false, 5), (true, 5)] {
+            let plan = &mut world.ctx.plan;
+            (plan.one_disk, plan.wal_flush_ms_max) = (one_disk, flush_ms_max);
+            let (before, until) = (world.client.commits.len(), world.ctx.now + 500);
+            while world.ctx.now < until {
+                world.step().expect("every promise is kept");
+            }
+            let go_on = world.client.commits.len() > before;
+            assert_eq!(go_on, !one_disk, "{flush_ms_max} ms");
+        }
+    }
+}

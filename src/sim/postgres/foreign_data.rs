@@ -1,0 +1,38 @@
+//! Data that Surus did not make: another cluster's, or the very cluster that is to be taken in.
+use super::data_directory::{Cluster, Data};
+use super::wal::Wal;
+use crate::model::host::Host;
+use crate::plan::{Adopts, Plan};
+
+/// The system identifier of the first foreign cluster.
+const FOREIGN: u64 = 5_000_000;
+/// The system identifier of the cluster that was there before Surus.
+const ADOPTED: u64 = 4_000_000;
+/// Records of either.
+const RECORDS: u64 = 40;
+
+/// A cluster that has nothing to do with this one, and is different for every `number`.
+pub fn cluster(number: u64) -> Cluster {
+    old_cluster(FOREIGN + 1000 * number, false)
+}
+
+/// Lays down the data that Surus finds when it first starts, and starts the servers that run already.
+pub fn lay_down(hosts: &mut [Host], plan: &Plan) {
+    if plan.adopts == Adopts::Nothing || plan.standby {
+        return;
+    }
+    hosts[0].postgres.data = Data::Present(old_cluster(ADOPTED, false));
+    if plan.adopts == Adopts::RunningWithStandby {
+        hosts[1].postgres.data = Data::Present(old_cluster(ADOPTED, true));
+        hosts[1].postgres.start_unmanaged(Some(0));
+    }
+    if plan.adopts != Adopts::Stopped {
+        hosts[0].postgres.start_unmanaged(None);
+    }
+}
+
+fn old_cluster(system_identifier: u64, standby: bool) -> Cluster {
+    let mut wal = Wal::default();
+    (0..RECORDS).for_each(|at| wal.push(1, system_identifier + at));
+    Cluster::whole(system_identifier, wal, standby)
+}

@@ -1,0 +1,212 @@
+//! The permanent logical slots of the simulated servers, and their consumers; only in stories with
+//! `has_consumer`, as replicas restart for their copies.
+//!
+//! Where a copy begins, how far it moves, and whether a consumer may go on with it are decided by the
+//! values that decide in production. Made up is what PostgreSQL up to version 16 does with them.
+//!
+//! Absent on purpose: PostgreSQL 17, which copies slots itself; copies without their WAL; and deleted catalog rows,
+//! as a copy is moved and judged in one instant here.
+use super::data_directory::Cluster;
+use super::slots::LogicalSlot;
+use crate::check::safety::logical_continuity::{given_up, skipped, stands_still};
+use crate::driver::facts::{sql, walsenders};
+use crate::engine::context::Context;
+use crate::engine::world::World;
+use crate::model::consumer::Consumer;
+use crate::model::daemon::Daemon;
+use crate::model::host::Host;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::slots::logical::{Known, Step, wanted};
+use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::config::Decoding;
+use surus_pure::postgres::slot::slot_name;
+
+/// The time after which a consumer may go away or come back, in ms: it is away for one in three.
+const READS_MS: Millis = 5_000;
+
+/// Sees to the logical slots of this node, whose PostgreSQL answers, and judges what came of it.
+pub fn keep_logical_slots(world: &mut World, at: usize) {
+    if !world.ctx.plan.has_consumer {
+        return;
+    }
+    note_needs(world, at);
+    let (host, ctx) = (&world.hosts[at], &world.ctx);
+    let (Some(sql), Some(daemon)) = (sql(host, ctx), &host.daemon) else { return };
+    let wanted = wanted(daemon.core.dynamic());
+    let lease =
+        daemon.core.live_lease(host.local(ctx)).filter(|_| !host.postgres.is_made_by_hand());
+    if sql.in_recovery {
+        let finding = follow(world, at, &wanted, &sql);
+        world.checks.note("I-SL", finding);
+    } else if let Some((epoch, _)) = lease {
+        lead(world, (at, epoch), &wanted, &sql);
+    }
+}
+
+/// Before a start as a standby: copies that were read take effect. pg_rewind and pg_basebackup leave neither
+/// slots nor `standby.signal`.
+pub fn install(host: &mut Host) {
+    let notes = &mut host.disk.slots;
+    let Some(cluster) = host.postgres.cluster_mut() else { return };
+    if !cluster.standby || cluster.slots.logical.is_empty() {
+        notes.known.follow();
+    }
+    for (name, slot) in std::mem::take(&mut notes.staged) {
+        cluster.slots.logical.entry(name).or_insert(slot);
+    }
+}
+
+/// The standbys that stream from here say which deleted rows their slots need (`hot_standby_feedback`).
+fn note_needs(world: &mut World, at: usize) {
+    for sender in walsenders(&world.hosts[at].postgres, &world.ctx) {
+        let standby = world.hosts.iter().find(|host| host.name == sender.application_name);
+        let cluster = standby.and_then(|host| host.postgres.cluster());
+        let needs = cluster.map_or(0, |cluster| cluster.slots.catalog_xmin());
+        let Some(cluster) = world.hosts[at].postgres.cluster_mut() else { return };
+        let slot = cluster.slots.all.get_mut(&slot_name(&sender.application_name));
+        slot.into_iter().for_each(|slot| slot.catalog_xmin = needs);
+    }
+}
+
+// ---- on the leader
+
+/// After a promotion, before a consumer comes: copies with which none may go on are dropped.
+pub fn lead_on(host: &mut Host, ctx: &Context) {
+    let Some(daemon) = host.daemon.as_ref().filter(|_| ctx.plan.has_consumer) else { return };
+    let wanted = wanted(daemon.core.dynamic());
+    if let Some(sql) = sql(host, ctx) {
+        judge(host, &wanted, &sql);
+    }
+}
+
+fn judge(host: &mut Host, wanted: &[(String, Decoding)], sql: &SqlFacts) {
+    let Some(daemon) = &host.daemon else { return };
+    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+    let known = &mut host.disk.slots.known;
+    let useless = known.judge(&names, sql, &daemon.core.cluster().timelines);
+    useless.iter().for_each(|name| known.note_dropped(name));
+    if let Some(cluster) = host.postgres.cluster_mut() {
+        cluster.slots.logical.retain(|name, _| !useless.contains(name));
+    }
+}
+
+fn lead(
+    world: &mut World,
+    (at, epoch): (usize, u64),
+    wanted: &[(String, Decoding)],
+    sql: &SqlFacts,
+) {
+    let host = &mut world.hosts[at];
+    judge(host, wanted, sql);
+    let (end, known) = (host.postgres.flushed(), &host.disk.slots.known);
+    let Some(cluster) = host.postgres.cluster_mut() else { return };
+    for (name, of) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
+        let slot = LogicalSlot { of: of.clone(), confirmed: end };
+        cluster.slots.logical.insert(name.clone(), slot);
+    }
+    if (world.ctx.now / READS_MS) % 3 == 2 {
+        return;
+    }
+    for (name, of) in wanted {
+        let consumer = world.client.consumers.entry(name.clone()).or_default();
+        let finding = consume(host, consumer, (name.as_str(), of), (epoch, end));
+        world.checks.note("I-SL", finding);
+    }
+}
+
+/// The consumer reads on at this leader. Where its slot is gone it makes one, as many do, and begins anew.
+fn consume(
+    host: &mut Host,
+    consumer: &mut Consumer,
+    (name, of): (&str, &Decoding),
+    (epoch, end): (u64, usize),
+) -> Option<String> {
+    let is_gone = !host.postgres.cluster()?.slots.logical.contains_key(name);
+    let given_up = given_up(consumer, name, (&*host, epoch)).filter(|_| is_gone);
+    consumer.served_by = Some((host.at, epoch));
+    let Cluster { wal, slots, .. } = host.postgres.cluster_mut()?;
+    let anew = || LogicalSlot { of: of.clone(), confirmed: end };
+    let slot = slots.logical.entry(name.to_owned()).or_insert_with(anew);
+    if is_gone || consumer.begins == 0 {
+        consumer.begin(slot, wal);
+    }
+    let skipped = skipped(consumer, name, slot, wal);
+    consumer.read(slot, wal, end);
+    given_up.or(skipped)
+}
+
+// ---- on a replica
+
+fn follow(
+    world: &mut World,
+    at: usize,
+    wanted: &[(String, Decoding)],
+    sql: &SqlFacts,
+) -> Option<String> {
+    let mut known = world.hosts[at].disk.slots.known.clone();
+    let steps =
+        decide(&world.hosts[at], world.hosts[at].local(&world.ctx), wanted, sql, &mut known)?;
+    let mut waits = Vec::new();
+    for (name, _, step) in steps {
+        let copied = leaders_slot(world, at, name);
+        let host = &mut world.hosts[at];
+        let copies = &mut host.postgres.cluster_mut()?.slots.logical;
+        match (step, copied) {
+            (Step::Copy, Some(slot)) => {
+                host.disk.slots.staged.insert(name.to_owned(), slot);
+                waits.push(name);
+            }
+            (Step::Copy, None) => {}
+            (Step::Drop, _) => {
+                known.drop_copy(name);
+                copies.remove(name);
+                known.note_dropped(name);
+            }
+            (Step::Advance(to), _) => copies.get_mut(name)?.advance(to),
+        }
+    }
+    world.hosts[at].disk.slots.known = known;
+    restart_for(world, at, &waits);
+    stands_still(&world.hosts[at], sql.replay_lsn)
+}
+
+/// Takes account of this replica's copies; the next steps.
+fn decide<'w>(
+    host: &Host,
+    now: Millis,
+    wanted: &'w [(String, Decoding)],
+    sql: &SqlFacts,
+    known: &mut Known,
+) -> Option<Vec<(&'w str, &'w Decoding, Step)>> {
+    let core = &host.daemon.as_ref()?.core;
+    let heard = |id: &RaftId| core.reports(now).get(*id);
+    let own = (core.id(), host.member.tags.nofailover());
+    let replica = Replica::beside_leader(own, core.cluster(), sql, heard)?;
+    replica.look(wanted, known);
+    Some(replica.steps(wanted, known))
+}
+
+/// The leader's slot, if it can be asked for, and the WAL behind it is here.
+fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
+    let own = &world.hosts[at];
+    let leader = own.daemon.as_ref()?.core.cluster().lease.as_ref()?.holder;
+    let leader = world.hosts.iter().find(|host| host.raft_id == leader)?;
+    let answers = leader.postgres.takes_writes() && world.network.reaches(at, leader.at);
+    let slot = leader.postgres.cluster().filter(|_| answers)?.slots.logical.get(name)?;
+    (slot.confirmed <= own.postgres.cluster()?.wal.len()).then(|| slot.clone())
+}
+
+/// Restarts this replica in its turn, if copies wait for that.
+fn restart_for(world: &mut World, at: usize, waits: &[&str]) {
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    let now = host.local(ctx);
+    let Some(Daemon { core, restarts, requests, .. }) = &mut host.daemon else { return };
+    let (own, others) = (core.id(), core.reports(now).others());
+    let rests = core.cluster().is_paused() || core.founding_record().promise.is_some();
+    if restarts.is_due(waits, own, &others, rests, now) {
+        restarts.note(waits, now);
+        requests.restart = true;
+        host.notify_soon(ctx);
+    }
+}

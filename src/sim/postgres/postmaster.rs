@@ -1,0 +1,87 @@
+//! The life of a running server: it becomes ready, is promoted, and ends.
+use super::replication::{needs_more_wal, send_the_rest};
+use crate::check::safety::{durability, unique_timeline};
+use crate::engine::event::HostEvent;
+use crate::engine::world::World;
+
+/// The time after which a standby that is not consistent yet is asked again, in ms.
+const CONSISTENT_MS: u64 = 200;
+
+/// A postmaster is done with its start: it accepts connections, or fails.
+pub fn ready(world: &mut World, at: usize, generation: u64) {
+    if !world.hosts[at].postgres.is_generation(generation) {
+        return;
+    }
+    if world.ctx.fails() {
+        world.ctx.log(at, "PostgreSQL fails to start");
+        return world.hosts[at].end_postgres(false, &mut world.ctx);
+    }
+    if needs_more_wal(world, at) {
+        return world.ctx.on_host(at, CONSISTENT_MS, HostEvent::PgReady { generation });
+    }
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    let is_delayed = ctx.now < host.replay_delayed_until;
+    host.postgres.server.iter_mut().for_each(|server| {
+        server.accepts = true;
+        if server.in_recovery && is_delayed {
+            server.replayed /= 2; // consistent, and not at the end of its WAL
+        }
+    });
+    host.guard.note_right(host.postgres.runs(), ctx);
+    if host.postgres.is_writable() {
+        host.postgres.flush_all();
+        ctx.log(at, "PostgreSQL accepts writes");
+        durability::promoted(world, at);
+    }
+}
+
+/// A standby leaves recovery and begins its next timeline.
+pub fn promoted(world: &mut World, at: usize, generation: u64) {
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    if !host.postgres.is_generation(generation) {
+        return;
+    }
+    let (id, mut wanted) = (ctx.fresh(), 0);
+    if let Some(server) = &mut host.postgres.server {
+        if server.stopping || !server.in_recovery {
+            return;
+        }
+        wanted = server.next_timeline;
+        (server.in_recovery, server.upstream) = (false, None);
+    }
+    let Some(cluster) = host.postgres.cluster_mut() else { return };
+    (cluster.standby, cluster.recovers) = (false, false);
+    let timeline = wanted.max(cluster.wal.timeline() + 1);
+    if wanted > 0 {
+        unique_timeline::begins(world, at, timeline);
+    }
+    durability::promoted(world, at);
+    let postgres = &mut world.hosts[at].postgres;
+    postgres.cluster_mut().into_iter().for_each(|cluster| cluster.wal.push(timeline, id));
+    postgres.flush_all();
+    world.ctx.log(at, &format!("PostgreSQL was promoted to timeline {timeline}"));
+}
+
+/// Surus leads with this server from now on, if it has a guard, also where it was promoted by hand.
+pub fn take_over(world: &mut World, at: usize) {
+    let host = &mut world.hosts[at];
+    if !host.postgres.is_made_by_hand() || host.guard.armed_epoch(world.ctx.now).is_none() {
+        return;
+    }
+    host.postgres.server.iter_mut().for_each(|server| server.by_hand = None);
+    if host.postgres.is_writable() {
+        durability::promoted(world, at);
+    }
+}
+
+/// A server ends, `clean` after a shutdown in good order.
+pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
+    if !world.hosts[at].postgres.is_generation(generation) {
+        return;
+    }
+    if clean {
+        world.hosts[at].postgres.flush_all();
+        send_the_rest(world, at);
+    }
+    world.hosts[at].end_postgres(clean, &mut world.ctx);
+}

@@ -1,0 +1,153 @@
+//! Replication between simulated servers: the source of a stream or copy, and the WAL that a standby receives.
+use super::data_directory::Cluster;
+use super::slots::Slots;
+use crate::engine::event::HostEvent;
+use crate::engine::world::World;
+use crate::model::host::Host;
+use crate::model::remote_site::REMOTE;
+use surus_pure::cluster::Millis;
+use surus_pure::operation::Source;
+
+/// The longest time that a standby needs to connect to its upstream, in ms.
+const CONNECTS_MS_MAX: Millis = 200;
+
+/// The time after which a standby reports to its upstream again though nothing has come: a report may have been
+/// lost.
+const REPORTS_MS: Millis = 200;
+
+/// The node that a source names, or [`REMOTE`]; `None` for an address that is no node's.
+pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
+    if source.is_remote() {
+        return Some(REMOTE);
+    }
+    let at = source.host.rsplit('.').next()?.parse::<usize>().ok()?.checked_sub(1)?;
+    (at < nodes).then_some(at)
+}
+
+/// The member that a source names, if its PostgreSQL answers and can be reached from here.
+pub fn answering(world: &World, at: usize, source: &Source) -> Option<usize> {
+    let from = node_of(source, world.hosts.len()).filter(|from| *from != at && *from != REMOTE)?;
+    let answers = world.hosts[from].postgres.answers();
+    (answers && world.network.reaches(at, from)).then_some(from)
+}
+
+/// A copy of a node's data, or of the other site's, with all WAL that is flushed there.
+pub fn copy_of(world: &World, from: usize) -> Option<Cluster> {
+    if from == REMOTE {
+        return Some(world.remote.copy());
+    }
+    let source = Some(&world.hosts[from].postgres).filter(|source| !source.removed)?;
+    let mut cluster = source.cluster().cloned()?;
+    cluster.wal.cut(source.flushed());
+    cluster.slots = Slots::none(cluster.wal.len());
+    Some(cluster)
+}
+
+/// True while a standby is not consistent yet, and accepts no connections: its copy was cut short, and no
+/// upstream has the missing WAL.
+pub fn needs_more_wal(world: &mut World, at: usize) -> bool {
+    let postgres = &world.hosts[at].postgres;
+    let (Some(server), Some(cluster)) = (&postgres.server, postgres.cluster()) else {
+        return false;
+    };
+    if server.in_recovery && cluster.unripe && !has_wal_for(world, at, cluster, server.upstream) {
+        return true;
+    }
+    if let Some(cluster) = world.hosts[at].postgres.cluster_mut() {
+        cluster.unripe = false;
+    }
+    false
+}
+
+fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>) -> bool {
+    let Some(from) = upstream.filter(|from| *from != at) else { return false };
+    let reached =
+        from == REMOTE || world.hosts[from].postgres.answers() && world.network.reaches(at, from);
+    reached && copy_of(world, from).is_some_and(|theirs| ours.wal.is_prefix_of(&theirs.wal))
+}
+
+/// A standby receives WAL that its upstream has, if both run and their histories agree.
+pub fn stream(world: &mut World, at: usize) {
+    let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
+    let server = world.hosts[at].postgres.server.as_ref();
+    let receives = server.filter(|server| server.in_recovery && server.accepts);
+    let (ctx, connects_in) = (&mut world.ctx, if receives.is_some() { 0 } else { CONNECTS_MS_MAX });
+    let wait = ctx.rng.between(10, ctx.plan.stream_ms_max.max(connects_in));
+    ctx.on_host(at, wait, HostEvent::Stream);
+    let streams = has_replayed && world.network.streams(ctx.now);
+    let Some(server) = receives.filter(|_| streams) else { return };
+    match server.upstream.filter(|from| *from != at) {
+        Some(REMOTE) => stream_from_remote(world, at),
+        Some(from) => stream_from(world, at, from),
+        None => {}
+    }
+}
+
+/// Lets a standby replay what it held when it started, unless that is delayed. False while a part is left: until then
+/// PostgreSQL asks no upstream for more.
+fn replay(host: &mut Host, now: Millis) -> bool {
+    let held = host.postgres.cluster().map_or(0, |cluster| cluster.wal.len());
+    let server = host.postgres.server.as_mut().filter(|server| server.in_recovery);
+    let Some(server) = server else { return true };
+    if now >= host.replay_delayed_until {
+        server.replayed = held;
+    }
+    server.replayed == held
+}
+
+fn stream_from(world: &mut World, at: usize, from: usize) {
+    let above = &world.hosts[from].postgres;
+    if !above.answers() || !world.network.reaches(at, from) {
+        return;
+    }
+    let (Some(theirs), Some(server)) = (above.cluster(), &above.server) else { return };
+    let (generation, held_back) = (server.generation, world.hosts[at].held_back);
+    let Some(ours) = world.hosts[at].postgres.cluster() else { return };
+    if ours.system_identifier != theirs.system_identifier || !ours.wal.is_prefix_of(&theirs.wal) {
+        return;
+    }
+    let free = above.flushed().saturating_sub(ours.wal.len() + held_back);
+    let count = (1 + world.ctx.rng.below(30)).min(free);
+    let records = theirs.wal.after(ours.wal.len(), count);
+    let (now, postgres) = (world.ctx.now, &mut world.hosts[at].postgres);
+    let flushed = postgres.receive(records, now);
+    if !postgres.reports(count > 0, now, REPORTS_MS) {
+        return;
+    }
+    for delay in world.network.delays(at, from, &mut world.ctx.rng).into_iter().flatten() {
+        world.ctx.on_host(from, delay, HostEvent::Ack { generation, from: at, flushed });
+    }
+}
+
+/// A standby receives WAL of the other site, if it is a copy of it.
+fn stream_from_remote(world: &mut World, at: usize) {
+    let count = 1 + world.ctx.rng.below(30);
+    let remote = &world.remote;
+    let Some(ours) = world.hosts[at].postgres.cluster() else { return };
+    let same = remote.is_itself() && ours.system_identifier == remote.system_identifier;
+    if same && ours.wal.is_prefix_of(&remote.wal) {
+        let records = remote.wal.after(ours.wal.len(), count);
+        world.hosts[at].postgres.receive(records, world.ctx.now);
+    }
+}
+
+/// Sends the rest of a server's WAL to all standbys that stream from it: only then does its shutdown end
+/// (walsender.c: WalSndDone).
+pub fn send_the_rest(world: &mut World, from: usize) {
+    let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
+    for at in 0..world.hosts.len() {
+        let postgres = &mut world.hosts[at].postgres;
+        let server = postgres.server.as_ref().filter(|s| s.in_recovery && s.accepts);
+        let follows = server.is_some_and(|server| server.upstream == Some(from));
+        if !follows || !world.network.reaches(at, from) {
+            continue;
+        }
+        let Some(ours) = postgres.cluster_mut() else { continue };
+        if ours.system_identifier == theirs.system_identifier && ours.wal.is_prefix_of(&theirs.wal)
+        {
+            ours.wal.receive(theirs.wal.after(ours.wal.len(), theirs.wal.len()));
+            let replayed = ours.wal.len();
+            postgres.server.iter_mut().for_each(|server| server.replayed = replayed);
+        }
+    }
+}

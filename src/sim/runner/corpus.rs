@@ -1,0 +1,175 @@
+//! Stories that are worth telling again: each has met something that no simpler one did.
+//!
+//! What a run meets is a step of a chart under the fault that came last and the settings in force. New
+//! stories are drawn from a seed, or made of those that are kept: told otherwise, with a fault of another one.
+//! The rare moments that one story has found are the beginning of the next.
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use super::coverage::Met;
+use crate::engine::rng::Rng;
+use crate::plan::mutate::varied;
+use crate::plan::scenario::Scenario;
+use crate::plan::{Plan, Wanted};
+use surus_pure::cluster::Millis;
+
+/// The beginning of the names of the files that are the corpus's own.
+const KEPT: &str = "kept-";
+/// The longest time between the faults of another story and the one that they are put beside, in ms.
+const NEAR_MS: Millis = 2_000;
+/// The shortest time from the last fault to the end of all, in ms.
+const LASTS_MS: Millis = 1_000;
+
+/// The stories that are kept, and what each is kept for.
+#[derive(Default)]
+pub struct Corpus {
+    stories: BTreeMap<usize, Plan>,
+    /// The simplest story that has met it, and the number of its faults.
+    simplest: BTreeMap<Met, (usize, usize)>,
+    /// Stories that were kept so far.
+    count: usize,
+}
+
+impl Corpus {
+    /// Stories that are kept.
+    pub fn len(&self) -> usize {
+        self.stories.len()
+    }
+
+    /// True before the first story is kept.
+    pub fn is_empty(&self) -> bool {
+        self.stories.is_empty()
+    }
+
+    /// What all stories together have met.
+    pub fn met(&self) -> usize {
+        self.simplest.len()
+    }
+
+    /// Every other time a new story, else one that is made of those that are kept.
+    pub fn next(&self, seed: u64, wanted: &Wanted) -> Plan {
+        if self.is_empty() || seed.is_multiple_of(2) {
+            return Plan::drawn_as(seed, wanted);
+        }
+        let stories: Vec<&Plan> = self.stories.values().collect();
+        let mut rng = Rng::new(seed ^ 0x00C0_2905);
+        let mut plan = varied(seed, &[stories[rng.below(stories.len())].clone()]);
+        let other = stories[rng.below(stories.len())];
+        if rng.in_thousand(700) && can_be_mixed(&plan, other) {
+            mix(&mut plan, other, &mut rng);
+        }
+        plan
+    }
+
+    /// Keeps a story that has met something new, or something known with fewer faults. Those that are no
+    /// longer the simplest for anything go.
+    pub fn keep(&mut self, plan: &Plan, met: &BTreeSet<Met>) {
+        let faults = plan.faults.len();
+        let is_simpler =
+            |met: &&Met| self.simplest.get(*met).is_none_or(|(_, known)| faults < *known);
+        let better: Vec<Met> = met.iter().filter(is_simpler).copied().collect();
+        if better.is_empty() {
+            return;
+        }
+        self.count += 1;
+        self.stories.insert(self.count, plan.clone());
+        self.simplest.extend(better.into_iter().map(|met| (met, (self.count, faults))));
+        let needed: BTreeSet<usize> = self.simplest.values().map(|(story, _)| *story).collect();
+        self.stories.retain(|story, _| needed.contains(story));
+    }
+
+    /// Writes the stories that are kept, in place of those that were written before; other files stay.
+    ///
+    /// # Errors
+    /// The folder cannot be written.
+    pub fn write(&self, folder: &Path) -> io::Result<()> {
+        std::fs::create_dir_all(folder)?;
+        for file in std::fs::read_dir(folder)? {
+            let path = file?.path();
+            if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(KEPT)) {
+                std::fs::remove_file(path)?;
+            }
+        }
+        for (number, plan) in self.stories.values().enumerate() {
+            std::fs::write(folder.join(format!("{KEPT}{number:05}.yaml")), text(plan))?;
+        }
+        Ok(())
+    }
+}
+
+/// A story of the corpus as a scenario file.
+pub fn text(plan: &Plan) -> String {
+    let (title, source) = (format!("seed {}", plan.seed), String::from("surus sim --corpus"));
+    Scenario { title, source, plan: plan.clone(), expects: Vec::new() }.text()
+}
+
+/// Faults are drawn for the cluster that they befall; what the two sites do excludes each other.
+fn can_be_mixed(plan: &Plan, other: &Plan) -> bool {
+    let alike = (plan.witnesses, plan.synchronous) == (other.witnesses, other.synchronous);
+    alike && !plan.standby && !other.standby && other.nodes <= plan.nodes
+}
+
+/// One or two faults of the other story happen beside one of this story's.
+fn mix(plan: &mut Plan, other: &Plan, rng: &mut Rng) {
+    if plan.faults.is_empty() || other.faults.is_empty() {
+        return;
+    }
+    let beside = plan.faults[rng.below(plan.faults.len())].0;
+    let from = rng.below(other.faults.len());
+    let first = other.faults[from].0;
+    let more = other.faults[from..].iter().take(1 + rng.below(2));
+    let begins = beside + rng.between(0, NEAR_MS);
+    let more: Vec<_> =
+        more.map(|(at, fault)| (begins + at.saturating_sub(first), *fault)).collect();
+    plan.faults.extend(more);
+    plan.faults.sort_by_key(|(at, _)| *at);
+    let last = plan.faults.last().map_or(0, |(at, _)| *at);
+    plan.heal_at = plan.heal_at.max(last + LASTS_MS);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fault::Fault;
+
+    fn story(seed: u64, faults: usize) -> Plan {
+        Plan { faults: vec![(9_000, Fault::Switchover); faults], ..Plan::quiet(seed, 3) }
+    }
+
+    #[test]
+    fn a_story_stays_while_it_is_the_simplest_for_something() {
+        let mut corpus = Corpus::default();
+        corpus.keep(&story(1, 3), &[10, 11].into());
+        corpus.keep(&story(2, 3), &[10].into());
+        assert_eq!((corpus.len(), corpus.met()), (1, 2), "nothing new");
+        corpus.keep(&story(3, 1), &[10].into());
+        assert_eq!(corpus.len(), 2, "the first alone has met 11");
+        corpus.keep(&story(4, 2), &[11, 12].into());
+        let seeds: Vec<u64> = corpus.stories.values().map(|plan| plan.seed).collect();
+        assert_eq!((seeds, corpus.met()), (vec![3, 4], 3));
+    }
+
+    #[test]
+    fn new_stories_are_made_of_those_that_are_kept() {
+        let (mut corpus, wanted) = (Corpus::default(), Wanted::default());
+        assert_eq!(corpus.next(7, &wanted), Plan::drawn(7));
+        corpus.keep(&story(1, 2), &[10].into());
+        assert_eq!(corpus.next(8, &wanted), Plan::drawn(8));
+        let made = corpus.next(9, &wanted);
+        assert!(made.faults.len() >= 2 && made.seed == 9);
+        assert!(made.faults.iter().all(|(_, fault)| *fault == Fault::Switchover));
+    }
+
+    #[test]
+    fn what_is_written_can_be_told_again() {
+        let folder = std::env::temp_dir().join(format!("corpus{}", std::process::id()));
+        let mut corpus = Corpus::default();
+        corpus.keep(&story(1, 2), &[10].into());
+        (0..2).for_each(|_| corpus.write(&folder).expect("it can be written"));
+        let kept = std::fs::read_to_string(folder.join("kept-00000.yaml")).expect("it is there");
+        assert_eq!(Scenario::parse(&kept).expect("it parses").plan.faults, story(1, 2).faults);
+        assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1);
+        std::fs::remove_dir_all(&folder).ok();
+    }
+}

@@ -1,0 +1,182 @@
+//! One seed from beginning to end: faults, healing, and the demand that all is well again.
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+
+use super::coverage::{Met, StepWalked};
+use crate::check::Violation;
+use crate::engine::world::World;
+use crate::plan::Plan;
+use surus_pure::cluster::Millis;
+use surus_pure::replay::history::History;
+
+/// The longest time from the end of the faults until all is well, in simulated ms.
+///
+/// A PostgreSQL that is told to stop may take 70 s, and a copy pauses for up to a minute after failures.
+pub const RECOVERY_MS_MAX: Millis = 150_000;
+/// The time for which all must have been well to count, in ms.
+const WELL_MS: Millis = 1500;
+/// One run in so many goes on when all is well.
+const ONE_GOES_ON_OF: u64 = 8;
+/// For this long, in ms: a cluster that has settled is left with nothing to do.
+const GOES_ON_MS: Millis = 45_000;
+/// Lines of the log that a failure shows.
+const LINES: usize = 60;
+
+/// The result of a run that kept every promise.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The whole run as one number.
+    pub fingerprint: u64,
+    /// Events that happened.
+    pub events: u64,
+    /// Its length in simulated ms.
+    pub simulated_ms: Millis,
+    /// Transactions that clients began.
+    pub writes: u64,
+    /// Commits that were acknowledged and are still there.
+    pub promised: usize,
+    /// Acknowledged commits that asynchronous failovers have cost.
+    pub lost: u64,
+    /// Promotions and starts of primaries.
+    pub promotions: u64,
+    /// Simulated ms from the end of the faults until all was well.
+    pub recovered_in_ms: Millis,
+    /// The steps of charts that flows have walked.
+    pub edges: BTreeSet<StepWalked>,
+    /// The same with the faults and the settings under which they did.
+    pub met: BTreeSet<Met>,
+}
+
+/// A run that broke a promise.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The plan of the run.
+    pub plan: Plan,
+    /// The promise, and how it was broken.
+    pub violation: Violation,
+    /// The simulated time, in ms.
+    pub at: Millis,
+    /// The last lines of the log.
+    pub lines: Vec<String>,
+    /// The position of every part.
+    pub standing: String,
+    /// The command that repeats it.
+    pub again: String,
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        writeln!(f, "seed {}: {} (at {} ms)", self.plan.seed, self.violation, self.at)?;
+        writeln!(f, "the last events:")?;
+        for line in &self.lines {
+            writeln!(f, "  {line}")?;
+        }
+        writeln!(f, "where everything stands:\n{}", self.standing)?;
+        write!(f, "again: {}", self.again)
+    }
+}
+
+/// A function that is given the world before each event, and the event's time; true when it waits for
+/// nothing more.
+pub type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Violation>;
+
+/// Runs a plan to its end.
+///
+/// # Errors
+/// The promise that was broken, with the last events.
+pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
+    ended(plan, verbose, None)
+}
+
+/// Runs a plan to its end, and as long as the watch waits for something.
+///
+/// # Errors
+/// The promise that was broken or what the watch objects to, with the last events.
+pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
+    ended(plan, verbose, Some(watch))
+}
+
+/// Runs a plan to its end or to the promise that is broken: the file that `surus replay` reads.
+pub fn history(plan: Plan) -> Value {
+    let mut world = World::new(plan.clone());
+    world.keep_history();
+    let ended = to_the_end(&mut world, None);
+    let ending = ended.map_or_else(|broken| broken.to_string(), |_| "every promise held".into());
+    let mut about = Map::new();
+    about.insert("version".into(), env!("CARGO_PKG_VERSION").into());
+    about.insert("ended".into(), ending.into());
+    about.insert("plan".into(), serde_json::to_value(plan).unwrap_or_default());
+    History::file(about, &world.history)
+}
+
+fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box<Failure>> {
+    let mut world = World::new(plan);
+    world.ctx.verbose = verbose;
+    let ended =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| to_the_end(&mut world, watch)));
+    match ended.unwrap_or_else(|panic| Err(assertion(&*panic))) {
+        Ok(recovered_in_ms) => Ok(Summary {
+            fingerprint: world.ctx.fingerprint(),
+            events: world.ctx.events(),
+            simulated_ms: world.ctx.now,
+            writes: world.client.writes,
+            promised: world.client.commits.len(),
+            lost: world.checks.lost(),
+            promotions: world.checks.promotions,
+            recovered_in_ms,
+            edges: world.checks.edges,
+            met: world.checks.met,
+        }),
+        Err(violation) => Err(Box::new(Failure {
+            again: format!("surus sim --seed {}", world.ctx.plan.seed),
+            violation,
+            at: world.ctx.now,
+            standing: world.standing(),
+            lines: world.ctx.last_lines(LINES),
+            plan: world.ctx.plan,
+        })),
+    }
+}
+
+/// An assertion of the decision code failed: in production the process would abort.
+fn assertion(panic: &(dyn std::any::Any + Send)) -> Violation {
+    let text = panic.downcast_ref::<String>().cloned();
+    let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
+    Violation { promise: "assertion", what: text.unwrap_or_default() }
+}
+
+fn to_the_end(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Violation> {
+    let mut step = |world: &mut World| {
+        let seen_all = match &mut watch {
+            Some(watch) => {
+                let at = world.ctx.next_at();
+                (**watch)(world, at)?
+            }
+            None => true,
+        };
+        world.step().map(|()| seen_all)
+    };
+    while !world.ctx.healed {
+        step(world)?;
+    }
+    let healed_at = world.ctx.now;
+    let mut well_since = None;
+    while world.ctx.now < healed_at + RECOVERY_MS_MAX {
+        let seen_all = step(world)?;
+        if !world.is_well() {
+            well_since = None;
+        } else if world.ctx.now >= *well_since.get_or_insert(world.ctx.now) + WELL_MS && seen_all {
+            let recovered_in_ms = world.ctx.now - WELL_MS - healed_at;
+            let goes_on = world.ctx.plan.seed.is_multiple_of(ONE_GOES_ON_OF);
+            let until = world.ctx.now + if goes_on { GOES_ON_MS } else { 0 };
+            while world.ctx.now < until {
+                step(world)?;
+            }
+            return Ok(recovered_in_ms);
+        }
+    }
+    let missing = world.missing().unwrap_or_else(|| String::from("it was never well for long"));
+    let what = format!("{RECOVERY_MS_MAX} ms after the last fault {missing}");
+    Err(Violation { promise: "P7", what })
+}
