@@ -56,10 +56,10 @@ enum Task {
     },
     /// The built-in statecharts, or any file: list, check, draw, step.
     #[command(subcommand)]
-    Chart(ctl::chart::ChartCommand),
+    Chart(ctl::command::chart::ChartCommand),
     /// Show what the creation of a cluster would do.
     #[command(subcommand)]
-    Bootstrap(ctl::bootstrap::BootstrapCommand),
+    Bootstrap(ctl::command::bootstrap::BootstrapCommand),
     /// The majority is lost for ever: make this stopped node the cluster's only voter.
     Recover(quorum_loss::RecoverArgs),
     /// Make this stopped node a new member: it was removed, left behind by a recovery, or restored from a backup.
@@ -76,7 +76,7 @@ enum Task {
         words: Vec<String>,
     },
     /// Walk a recorded history again: from a dump, or from a simulated run.
-    Replay(ctl::replay::ReplayArgs),
+    Replay(ctl::command::replay::ReplayArgs),
     /// Whole simulated clusters under faults, each promise checked after each event.
     #[cfg(feature = "sim")]
     Sim(surus::sim::cli::SimArgs),
@@ -131,25 +131,25 @@ fn perform(task: Task) -> i32 {
     match task {
         Task::Run { config, .. } => run::run(&config.unwrap_or_default()),
         Task::Validate { config, ignore_listen_port, print, .. } => {
-            ctl::validate::run(&config.unwrap_or_default(), ignore_listen_port, print)
+            ctl::command::validate::run(&config.unwrap_or_default(), ignore_listen_port, print)
         }
         Task::Ctl { words } => ctl::run(words, "surus ctl"),
         Task::Doctor(task) => ctl::examine(task),
-        Task::Dump { words } => ctl::dump::run(words),
-        Task::Chart(command) => match ctl::chart::run(command) {
+        Task::Dump { words } => ctl::command::dump::run(words),
+        Task::Chart(command) => match ctl::command::chart::run(command) {
             Ok(()) => 0,
             Err(error) => {
                 eprintln!("{error:#}");
                 1
             }
         },
-        Task::Bootstrap(command) => ctl::bootstrap::run(&command),
+        Task::Bootstrap(command) => ctl::command::bootstrap::run(&command),
         Task::Recover(args) => quorum_loss::run(&args),
         Task::Rejoin(args) => rejoin::run(&args),
         Task::Snapshot(command) => snapshot::run(&command),
         Task::WaleRestore(args) => wale::run(&args),
         Task::Barman { words } => barman::run(&words),
-        Task::Replay(args) => ctl::replay::run(&args),
+        Task::Replay(args) => ctl::command::replay::run(&args),
         #[cfg(feature = "sim")]
         Task::Sim(args) => surus::sim::cli::main(&args),
         #[cfg(feature = "sim")]

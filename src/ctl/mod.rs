@@ -3,47 +3,15 @@
 //! They talk REST to whichever member answers first and exit as `patronictl` does: 0, 1 with
 //! `Error: …` or `Aborted!`, 2 for wrong usage. A refusal by a member prints `Failed…` and exits 0,
 //! with `--strict` 1.
-mod add;
-mod address;
 mod args;
-mod balancers;
-pub mod bootstrap;
-pub mod chart;
 pub(crate) mod client;
-mod configure;
-mod doctor;
-pub mod dump;
-mod events;
-mod footer;
-pub mod generate;
-mod list;
-#[cfg(test)]
-mod made_up;
-mod members;
-mod membership;
-mod methods;
-mod moment;
-pub(crate) mod output;
-mod pause;
-mod progress;
+pub mod command;
 pub(crate) mod prompt;
-mod query;
-mod reinit;
-mod rekey;
-mod remove;
-pub mod replay;
-mod restart;
-mod row;
-mod same_state;
-mod show;
-mod standby;
-mod steps;
-mod switch;
-mod tokens;
-mod tree;
-mod upgrade;
-pub mod validate;
-mod votes;
+pub(crate) mod render;
+mod schedule_time;
+mod select;
+#[cfg(test)]
+mod testing;
 
 use std::ffi::OsString;
 use std::iter;
@@ -102,7 +70,7 @@ pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
         }
     };
     match exit_code(perform(&arguments)) {
-        0 if arguments.strict && output::has_failed() => 1,
+        0 if arguments.strict && render::table::has_failed() => 1,
         code => code,
     }
 }
@@ -131,7 +99,10 @@ fn perform(arguments: &Arguments) -> Outcome {
     if let Task::Version(task) = &arguments.task
         && task.cluster.is_none()
     {
-        output::line(&format!("patronictl version {}", surus_pure::patroni::PATRONI_VERSION));
+        render::table::line(&format!(
+            "patronictl version {}",
+            surus_pure::patroni::PATRONI_VERSION
+        ));
         return Ok(());
     }
     if arguments.group.is_some() {
@@ -139,31 +110,34 @@ fn perform(arguments: &Arguments) -> Outcome {
     }
     let client = client::open(&arguments.client)?;
     match &arguments.task {
-        Task::List(task) => list::list(&client, task),
-        Task::Topology(task) => list::topology(&client, task),
-        Task::Switchover(task) => switch::switchover(&client, task),
-        Task::Failover(task) => switch::failover(&client, task),
-        Task::Restart(task) => restart::restart(&client, task),
-        Task::Reinit(task) => reinit::reinit(&client, task),
-        Task::Reload(task) => restart::reload(&client, task),
-        Task::Flush(task) => restart::flush(&client, task),
-        Task::ShowConfig(task) => configure::show(&client, task),
-        Task::EditConfig(task) => configure::edit(&client, task),
-        Task::History(task) => show::history(&client, task),
-        Task::Events(task) => events::events(&client, task),
-        Task::Dsn(task) => show::dsn(&client, task),
-        Task::Version(task) => show::version(&client, task),
-        Task::DcsGet(task) => show::dcs_get(&client, task),
-        Task::PromoteCluster(task) => standby::promote(&client, task),
-        Task::DemoteCluster(task) => standby::demote(&client, task),
-        Task::Members(task) => votes::members(&client, task),
-        Task::Arbiter(task) => votes::arbiter(&client, task),
-        Task::Token(task) => tokens::token(&client, task),
-        Task::Upgrade(task) => upgrade::upgrade(&client, task),
-        Task::Query(task) => query::query(&client, task),
-        Task::Remove(task) => remove::remove(&client, task),
-        Task::Doctor(task) => doctor::doctor(&client, task),
-        Task::Pause(task) => pause::pause(&client, task),
-        Task::Resume(task) => pause::resume(&client, task),
+        Task::List(task) => command::list::list(&client, task),
+        Task::Topology(task) => command::list::topology(&client, task),
+        Task::Switchover(task) => command::switchover::switchover(&client, task),
+        Task::Failover(task) => command::switchover::failover(&client, task),
+        Task::Restart(task) => command::restart::restart(&client, task),
+        Task::Reinit(task) => command::reinit::reinit(&client, task),
+        Task::Reload(task) => command::restart::reload(&client, task),
+        Task::Flush(task) => command::restart::flush(&client, task),
+        Task::ShowConfig(task) => command::config::show(&client, task),
+        Task::EditConfig(task) => command::config::edit(&client, task),
+        Task::History(task) => command::show::history(&client, task),
+        Task::Events(task) => command::events::events(&client, task),
+        Task::Dsn(task) => command::show::dsn(&client, task),
+        Task::Version(task) => command::show::version(&client, task),
+        Task::DcsGet(task) => command::show::dcs_get(&client, task),
+        Task::PromoteCluster(task) => command::standby::promote(&client, task),
+        Task::DemoteCluster(task) => command::standby::demote(&client, task),
+        Task::Members(task) => command::members::list::members(&client, task),
+        Task::Arbiter(task) => command::members::list::arbiter(&client, task),
+        Task::Token(task) => command::tokens::token(&client, task),
+        Task::Upgrade(task) => command::upgrade::upgrade(&client, task),
+        Task::Query(task) => command::query::query(&client, task),
+        Task::Remove(task) => command::remove::remove(&client, task),
+        Task::Doctor(task) => command::doctor::doctor(&client, task),
+        Task::Pause(task) => command::pause::pause(&client, task),
+        Task::Resume(task) => command::pause::resume(&client, task),
     }
 }
+
+// Released paths of the modules that have moved.
+pub use crate::compat::ctl::*;

@@ -27,7 +27,7 @@ pub fn ask_secret(question: &str) -> Outcome<String> {
     let answer = read(&format!("{question}: "));
     if let Some(modes) = &shown {
         rustix::termios::tcsetattr(&terminal, rustix::termios::OptionalActions::Now, modes).ok();
-        super::output::line("");
+        super::render::table::line("");
     }
     answer
 }
@@ -48,7 +48,7 @@ pub fn yes(question: &str) -> Outcome<bool> {
         match read(&format!("{question} [y/N]: "))?.to_lowercase().as_str() {
             "y" | "yes" => return Ok(true),
             "" | "n" | "no" => return Ok(false),
-            _ => super::output::line("Error: invalid input"),
+            _ => super::render::table::line("Error: invalid input"),
         }
     }
 }

@@ -10,20 +10,20 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 pub mod binaries;
-pub mod fleet;
-pub mod leftover;
-pub mod picture;
-pub mod place;
+pub mod cluster_view;
+pub mod daemons;
+pub mod directory;
+pub mod orphans;
 pub mod plan;
-pub mod show;
+pub mod screen;
 pub mod signals;
 pub mod watch;
 
-use fleet::Fleet;
-use picture::Picture;
-use place::Place;
+use cluster_view::Picture;
+use daemons::Fleet;
+use directory::Place;
 use plan::Plan;
-use show::Screen;
+use screen::Screen;
 use signals::Signals;
 use watch::Watch;
 
@@ -169,7 +169,7 @@ impl Demo {
             }
         }
         let forced = self.fleet.kill();
-        for line in leftover::stop_servers(&self.place.plan) {
+        for line in orphans::stop_servers(&self.place.plan) {
             self.screen.say(&line);
         }
         self.screen.say(&ending(&self.place.dir_argument()));
@@ -202,3 +202,6 @@ mod tests {
         assert!(ending(" --dir /d").contains(&named), "{}", ending(" --dir /d"));
     }
 }
+
+// Released paths of the modules that have moved.
+pub use crate::compat::demo::*;

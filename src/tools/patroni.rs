@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 
-use crate::ctl::generate::generate;
-use crate::ctl::validate;
+use crate::ctl::command::generate::generate;
+use crate::ctl::command::validate;
 use surus_pure::patroni::PATRONI_VERSION;
 use surus_pure::problem::{Problem, ResultExt};
 

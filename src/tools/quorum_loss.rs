@@ -55,9 +55,9 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
         )));
     }
     let prepared = prepare(&config.raft.data_dir)?;
-    ctl::output::line(&prepared.text(&config.name));
+    ctl::render::table::line(&prepared.text(&config.name));
     let survivors = survivors::ask(&config);
-    survivors::lines(&survivors).iter().for_each(|line| ctl::output::line(line));
+    survivors::lines(&survivors).iter().for_each(|line| ctl::render::table::line(line));
     let Recovery { last_term, last_index, .. } = prepared.recovery;
     survivors::check(&survivors, (last_term, last_index), &args.give_up)?;
     if args.plan {
@@ -67,7 +67,7 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
         prompt::confirm("Are the lost nodes off, and will they stay off? Go on?")?;
     }
     prepared.write()?;
-    ctl::output::line("Recovered. Start the daemon of this node; it leads by itself.");
+    ctl::render::table::line("Recovered. Start the daemon of this node; it leads by itself.");
     Ok(())
 }
 
@@ -196,7 +196,7 @@ pub(super) fn note(
 ) -> io::Result<()> {
     let (mut journal, aside) = Journal::open_or_begin_anew(&state_dir.join("journal"))?;
     if let Some(sentence) = aside {
-        ctl::output::line(&sentence);
+        ctl::render::table::line(&sentence);
     }
     let seq = journal.last(MACHINE)?.map_or(1, |(seq, _)| seq + 1);
     let record = json!({"seq": seq, "from": from, "to": to, "cause": cause, "wall": clock::wall(),

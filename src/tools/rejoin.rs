@@ -9,7 +9,8 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::ctl::client::{self, Client, parse};
-use crate::ctl::{self, output, prompt};
+use crate::ctl::render::table;
+use crate::ctl::{self, prompt};
 use surus_host::storage::decommission;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, problem};
@@ -35,7 +36,7 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
     let state_dir = &config.raft.data_dir;
     if !decommission::is_there(state_dir)? {
         let place = state_dir.display();
-        output::line(&format!("{place} holds no state: start the daemon, and it joins."));
+        table::line(&format!("{place} holds no state: start the daemon, and it joins."));
         return Ok(());
     }
     let members = Client::of(config.clone()).any("/members").and_then(parse)?;
@@ -48,7 +49,7 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
     }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(state_dir, data_dir)?;
-    output::line(&format!("Its old state lies in {} now. {}", aside.display(), next(&config)));
+    table::line(&format!("Its old state lies in {} now. {}", aside.display(), next(&config)));
     Ok(())
 }
 

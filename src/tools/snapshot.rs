@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use super::quorum_loss::{keep_owner, note};
 use crate::ctl::client::{self, Client, Response, parse};
-use crate::ctl::{self, output, prompt};
+use crate::ctl::render::table;
+use crate::ctl::{self, prompt};
 use surus_host::config::local_member::member_of;
 use surus_host::os::account::Account;
 use surus_host::os::clock;
@@ -86,9 +87,9 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     };
     let text = serde_json::to_string_pretty(&saved.sealed()).context("the state")?;
     write(file, &text).context(file.display())?;
-    output::line(&format!("The state of {} is in {}.", saved.scope, file.display()));
+    table::line(&format!("The state of {} is in {}.", saved.scope, file.display()));
     if !saved.has_key() {
-        output::line(WITHOUT_KEY);
+        table::line(WITHOUT_KEY);
     }
     Ok(())
 }
@@ -145,7 +146,7 @@ fn read(file: &Path) -> Result<Saved, Problem> {
 }
 
 fn show(saved: &Saved) {
-    output::line(&output::yaml(&summary(saved)));
+    table::line(&table::yaml(&summary(saved)));
 }
 
 /// The snapshot as an operator reads it, without secrets. `timeline` is the newest that is recorded; null: the leader
@@ -188,7 +189,7 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     let id = random_id();
     let made = saved.restore(id, member_of(&config), &clock::wall());
     begin(state_dir, id, &made)?;
-    output::line(
+    table::line(
         "Restored. Start the daemon of this node; it leads by itself, and the others join it.",
     );
     Ok(())
@@ -264,7 +265,7 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
     }
     let journal = state_dir.join("journal");
     if let Some(aside) = Journal::leave_behind(&journal).context(journal.display())? {
-        output::line(&format!("The journal of the old state is in {} now.", aside.display()));
+        table::line(&format!("The journal of the old state is in {} now.", aside.display()));
     }
     let (record, key) = (&made.founding_record, made.key.as_ref());
     let keys = key.map(keys_with).transpose().context("no key can be drawn")?;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use surus::ctl::chart::walk;
+use surus::ctl::command::chart::walk;
 use surus::pure::chart::{Chart, Edge, Trigger, draw};
 use surus::pure::flow::BUILT_IN;
 use surus::pure::flow::any::cause_sentence;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Map, Value, json};
-use surus::ctl::validate;
+use surus::ctl::command::validate;
 use surus::host::config::bin_dir::program_version;
 use surus::host::config::{check_host, check_ports, find_bin_dir, load_file};
 use surus::pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};

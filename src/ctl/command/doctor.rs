@@ -1,0 +1,294 @@
+//! `doctor`: what every member finds to be at risk, in one list.
+pub(crate) mod balancers;
+pub(crate) mod untried_methods;
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::ctl::args::{Doctor, Format};
+use crate::ctl::client::{Client, parse};
+use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::{Outcome, Stop, select};
+use surus_pure::doctor::{Finding, Severity};
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Exit codes as Nagios reads them.
+const UNKNOWN: i32 = 3;
+
+/// Clocks that differ by more, in ms, are told.
+const CLOCKS_APART_MAX: i64 = 3_000;
+
+const COLUMNS: [Column; 5] = [
+    Column::left("Severity"),
+    Column::left("Member"),
+    Column::left("Id"),
+    Column::left("Finding"),
+    Column::left("Remedy"),
+];
+
+pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
+    let found = match collect(client, task.cluster.as_deref()) {
+        Err(Stop::Error(why)) if task.check => {
+            line(&format!("UNKNOWN: {why}"));
+            return Err(Stop::Code(UNKNOWN));
+        }
+        found => found?,
+    };
+    line(&match (task.check, task.format) {
+        (true, _) => summary(&found),
+        (_, Format::Pretty) => text(&found, task.all),
+        (_, Format::Json) => json!(found).to_string(),
+        (_, format) => {
+            table::render(format, None, &COLUMNS, &found.iter().map(row).collect::<Vec<_>>())
+        }
+    });
+    match code(&found) {
+        0 => Ok(()),
+        code => Err(Stop::Code(code)),
+    }
+}
+
+/// The findings of all members: what several of them say is listed once.
+fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
+    let (scope, body) = select::cluster(client, cluster)?;
+    let (mut found, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+    let mut untried = Vec::new();
+    for member in select::all(&body) {
+        let asked = Timestamp::now();
+        let answer = client.get(&member.base, "/doctor").and_then(parse);
+        untried.push(answer.as_ref().ok().and_then(untried_methods::untried));
+        match answer.and_then(|answer| Ok((of_answer(&answer)?, answer))) {
+            Ok((findings, answer)) => {
+                clocks.extend(Clock::of(&member.name, &answer, [asked, Timestamp::now()]));
+                seen.extend(balancers::Asked::of(&member, &answer));
+                found.extend(findings);
+            }
+            Err(error) => found.push(unasked(&member.name, &error.to_string())),
+        }
+    }
+    found.extend(clocks_apart(&clocks));
+    found.extend(balancers::findings(&seen));
+    found.extend(untried_methods::finding(&scope, untried));
+    let silent =
+        |one: &Finding| found.iter().any(|two| two.id == "silent" && two.member == one.member);
+    let known = found.iter().filter(|one| one.id != "unasked" || !silent(one));
+    Ok(merged(known.cloned().collect()))
+}
+
+fn of_answer(answer: &Value) -> Result<Vec<Finding>, Problem> {
+    serde_json::from_value(answer["findings"].clone()).context("its findings cannot be read")
+}
+
+/// A member that cannot be asked is not a healthy one.
+fn unasked(member: &str, error: &str) -> Finding {
+    let remedy = "what the reason says; if nothing answers, start its daemon, or mend the way to \
+                  restapi.connect_address";
+    Finding {
+        severity: Severity::Warning,
+        member: Some(member.into()),
+        id: "unasked".into(),
+        sentence: format!("its REST interface does not say what it finds: {error}"),
+        remedy: remedy.into(),
+    }
+}
+
+/// A member's wall clock against the one here.
+struct Clock {
+    name: String,
+    /// It is ahead by so many ms at least, and at most: the answer was under way. Negative: it is behind.
+    ahead_ms: [i64; 2],
+}
+
+impl Clock {
+    /// `None`: the member's version does not tell its time.
+    fn of(name: &str, answer: &Value, [asked, answered]: [Timestamp; 2]) -> Option<Clock> {
+        let wall: Timestamp = answer["wall"].as_str()?.parse().ok()?;
+        let ahead_ms = [answered, asked].map(|at| wall.as_millisecond() - at.as_millisecond());
+        Some(Clock { name: name.to_owned(), ahead_ms })
+    }
+}
+
+/// The two clocks that are the furthest apart for sure. They decide nothing among the members.
+fn clocks_apart(clocks: &[Clock]) -> Option<Finding> {
+    let first = clocks.iter().max_by_key(|clock| clock.ahead_ms[0])?;
+    let last = clocks.iter().min_by_key(|clock| clock.ahead_ms[1])?;
+    let apart_ms = first.ahead_ms[0] - last.ahead_ms[1];
+    (apart_ms > CLOCKS_APART_MAX).then(|| Finding {
+        severity: Severity::Warning,
+        member: None,
+        id: "clocks".into(),
+        sentence: format!(
+            "the clock of {} is {} s ahead of that of {}: their logs do not fit together, and what is scheduled \
+             comes at another time",
+            first.name,
+            apart_ms / 1000,
+            last.name
+        ),
+        remedy: "`timedatectl set-ntp true` on both, or mend their time servers".into(),
+    })
+}
+
+fn merged(mut found: Vec<Finding>) -> Vec<Finding> {
+    found.sort();
+    let mut seen = BTreeSet::new();
+    found.retain(|finding| {
+        seen.insert((finding.member.clone(), finding.id.clone(), slot_of(finding)))
+    });
+    found
+}
+
+/// A member can have several findings of one rule: they differ in what they name, not in figures.
+fn slot_of(finding: &Finding) -> Option<String> {
+    let named = finding.id.starts_with("slot_");
+    named.then(|| finding.sentence.split_whitespace().nth(3).unwrap_or_default().to_owned())
+}
+
+fn code(found: &[Finding]) -> i32 {
+    match found.first().map(|finding| finding.severity) {
+        Some(Severity::Critical) => 2,
+        Some(Severity::Warning) => 1,
+        Some(Severity::Info) | None => 0,
+    }
+}
+
+fn word(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Critical => "CRITICAL",
+        Severity::Warning => "WARNING",
+        Severity::Info => "INFO",
+    }
+}
+
+fn about(finding: &Finding) -> String {
+    match &finding.member {
+        Some(member) => format!("{member}: {}", finding.sentence),
+        None => finding.sentence.clone(),
+    }
+}
+
+/// What is only worth knowing, as any host has some of it, is counted unless `all` is asked for.
+fn text(found: &[Finding], all: bool) -> String {
+    let is_listed = |one: &&Finding| all || one.severity < Severity::Info;
+    let mut lines: Vec<String> = found.iter().filter(is_listed).map(listed).collect();
+    let left_out = found.len() - lines.len();
+    if lines.is_empty() {
+        lines.push(String::from("Nothing is found to be at risk."));
+    }
+    if left_out > 0 {
+        lines.push(format!("Worth knowing besides: {left_out} (--all lists them)"));
+    }
+    lines.join("\n")
+}
+
+fn listed(finding: &Finding) -> String {
+    let (word, about) = (word(finding.severity), about(finding));
+    format!("{word:<8}  {about}\n          to do: {}", finding.remedy)
+}
+
+fn summary(found: &[Finding]) -> String {
+    let urgent: Vec<&Finding> = found.iter().filter(|one| one.severity < Severity::Info).collect();
+    match urgent.first() {
+        None => String::from("OK: nothing is found to be at risk"),
+        Some(first) => {
+            let all: Vec<String> = urgent.iter().map(|finding| about(finding)).collect();
+            format!("{}: {}", word(first.severity), all.join("; "))
+        }
+    }
+}
+
+fn row(finding: &Finding) -> Row {
+    let cells = json!({"Severity": word(finding.severity), "Member": finding.member, "Id": finding.id,
+        "Finding": finding.sentence, "Remedy": finding.remedy});
+    cells.as_object().cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    fn finding(severity: Severity, member: &str, id: &str, sentence: &str) -> Finding {
+        let member = (!member.is_empty()).then(|| member.to_owned());
+        Finding { severity, member, id: id.into(), sentence: sentence.into(), remedy: "do".into() }
+    }
+
+    /// Spec: CON-18.
+    #[test]
+    fn what_several_members_find_is_listed_once_and_the_worst_first() {
+        let found = merged(vec![
+            finding(Severity::Warning, "n2", "silent", "it does not answer"),
+            finding(Severity::Critical, "", "no_quorum", "no majority"),
+            finding(Severity::Warning, "n2", "silent", "it does not answer"),
+            finding(Severity::Warning, "n1", "slot_lost", "the replication slot a is lost"),
+            finding(Severity::Warning, "n1", "slot_lost", "the replication slot b is lost"),
+        ]);
+        let ids: Vec<&str> = found.iter().map(|finding| finding.id.as_str()).collect();
+        assert_eq!(ids, ["no_quorum", "slot_lost", "slot_lost", "silent"]);
+        assert_eq!(code(&found), 2);
+        assert!(summary(&found).starts_with("CRITICAL: no majority; n1: the replication slot a"));
+        assert!(
+            text(&found, false)
+                .starts_with("CRITICAL  no majority\n          to do: do\nWARNING   n1:")
+        );
+    }
+
+    #[test]
+    fn a_member_that_cannot_be_asked_is_not_found_healthy() {
+        let row = json!({"name": "n2", "api_url": "http://127.0.0.1:1/patroni"});
+        let client = testing::client(move |_| Some(json!([row])));
+        let found = collect(&client, None).expect("the cluster answers");
+        let told = found.iter().map(|one| (one.id.as_str(), one.member.as_deref()));
+        assert_eq!(told.collect::<Vec<_>>(), [("unasked", Some("n2"))]);
+        assert!(
+            found[0].remedy.starts_with("what the reason says"),
+            "a certificate may have ended"
+        );
+    }
+
+    /// Those of another version may have another form.
+    #[test]
+    fn findings_that_cannot_be_read_are_an_error() {
+        let read = |findings: Value| of_answer(&json!({ "findings": findings })).ok();
+        assert_eq!(read(json!([])), Some(vec![]));
+        assert_eq!(read(json!([{"severity": "grave"}])), None);
+    }
+
+    /// An answer that took long says little about a clock.
+    #[test]
+    fn clocks_are_told_that_are_apart_for_sure() {
+        let at = |second: i64| Timestamp::from_second(1_800_000_000 + second).expect("a time");
+        let clock = |name: &str, wall: i64, answered: i64| {
+            let answer = json!({"wall": at(wall).to_string()});
+            Clock::of(name, &answer, [at(0), at(answered)]).expect("it tells its time")
+        };
+        let told = |clocks: &[Clock]| clocks_apart(clocks).map(|finding| finding.sentence);
+        assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 4, 1)]), None);
+        assert_eq!(told(&[clock("n1", 0, 1), clock("n2", 9, 9)]), None);
+        let sentence = told(&[clock("n1", 0, 0), clock("n2", 60, 0), clock("n3", -60, 0)]);
+        let sentence = sentence.expect("they are far apart");
+        assert!(
+            sentence.starts_with("the clock of n2 is 120 s ahead of that of n3:"),
+            "{sentence}"
+        );
+        assert!(Clock::of("old", &json!({}), [at(0), at(0)]).is_none() && told(&[]).is_none());
+    }
+
+    /// Hardly any host is without.
+    /// Spec: CON-18.
+    #[test]
+    fn what_is_only_worth_knowing_is_no_alarm() {
+        let found = [finding(Severity::Info, "", "even_voters", "4 voters")];
+        assert_eq!(
+            (code(&found), summary(&found).as_str()),
+            (0, "OK: nothing is found to be at risk")
+        );
+        let nothing = "Nothing is found to be at risk.";
+        assert_eq!((code(&found[..0]), text(&[], true).as_str()), (0, nothing));
+        let counted = format!("{nothing}\nWorth knowing besides: 1 (--all lists them)");
+        assert_eq!(text(&found, false), counted);
+        assert_eq!(text(&found, true), "INFO      4 voters\n          to do: do");
+        assert_eq!(code(&[finding(Severity::Warning, "n1", "fenced", "x")]), 1);
+    }
+}

@@ -1,0 +1,141 @@
+//! Load balancers, as the members have seen them: one that never asks a member whether it leads finds no leader when
+//! that one does.
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use serde_json::Value;
+
+use crate::ctl::select::Member;
+use surus_pure::config::Tags;
+use surus_pure::doctor::{Finding, Severity};
+
+/// A balancer that asks less often, in ms, finds a new leader late.
+const EVERY_MS_MAX: u64 = 10_000;
+
+/// The balancers that ask one member whether it leads.
+pub struct Asked {
+    member: String,
+    /// The time between two requests, in ms, by the balancer's address.
+    by: BTreeMap<IpAddr, u64>,
+}
+
+impl Asked {
+    /// `None`: the member never leads, or does not tell. It does after its first minute, and to an admin.
+    pub fn of(member: &Member, answer: &Value) -> Option<Asked> {
+        let rows = answer["balancers"].as_array()?;
+        // A program on its own host may ask the member at the address that it tells.
+        let own = member.base.rsplit('/').next().and_then(|at| at.parse::<SocketAddr>().ok());
+        let balancer = |row: &Value| {
+            let address = row["address"].as_str()?.parse::<IpAddr>().ok()?;
+            let is_own = own.is_some_and(|own| own.ip() == address);
+            let address = if is_own { Ipv4Addr::LOCALHOST.into() } else { address };
+            Some((address, row["every_ms"].as_u64()?))
+        };
+        let may_lead = !Tags::from(&member.row["tags"]).nofailover();
+        let by = rows.iter().filter_map(balancer).collect();
+        may_lead.then(|| Asked { member: member.name.clone(), by })
+    }
+}
+
+pub fn findings(members: &[Asked]) -> Vec<Finding> {
+    let unasked = members.iter().filter_map(|member| unasked(member, members));
+    unasked.chain(seldom(members)).collect()
+}
+
+/// Who asks a single member may be a script that is meant for it alone.
+fn unasked(member: &Asked, members: &[Asked]) -> Option<Finding> {
+    // A balancer on its own host may ask it by another address.
+    if member.by.keys().any(IpAddr::is_loopback) {
+        return None;
+    }
+    let mut others: BTreeMap<IpAddr, usize> = BTreeMap::new();
+    for address in members.iter().flat_map(|other| other.by.keys()) {
+        if !address.is_loopback() && !member.by.contains_key(address) {
+            *others.entry(*address).or_default() += 1;
+        }
+    }
+    let severity = match others.values().max()? {
+        1 => Severity::Info,
+        _ => Severity::Warning,
+    };
+    let names: Vec<String> = others.keys().map(IpAddr::to_string).collect();
+    Some(Finding {
+        severity,
+        member: Some(member.member.clone()),
+        id: "balancer_unaware".into(),
+        sentence: format!(
+            "load balancers ask others whether they lead, and not this member, which clients would not find: {}",
+            names.join(", ")
+        ),
+        remedy: "add it to their configuration".into(),
+    })
+}
+
+fn seldom(members: &[Asked]) -> Option<Finding> {
+    let all = members.iter().flat_map(|member| &member.by).filter(|(at, _)| !at.is_loopback());
+    let late: BTreeMap<&IpAddr, u64> =
+        all.filter(|(_, every)| **every > EVERY_MS_MAX).map(|(at, every)| (at, *every)).collect();
+    let told = late.iter().map(|(at, every)| format!("{at} every {} s", every / 1000));
+    let told: Vec<String> = told.collect();
+    (!told.is_empty()).then(|| Finding {
+        severity: Severity::Info,
+        member: None,
+        id: "balancer_slow".into(),
+        sentence: format!("load balancers look for a new leader late: {}", told.join(", ")),
+        remedy: "let them ask every second or two (`inter 1s fall 2` in HAProxy)".into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// What is found where each of these members has seen these balancers, asking at these intervals in ms.
+    fn found(seen: &[&[(&str, u64)]]) -> Vec<(Severity, Option<String>, String)> {
+        let members: Vec<Asked> =
+            seen.iter().enumerate().map(|(at, seen)| asked(at, seen)).collect();
+        let found = findings(&members).into_iter();
+        found.map(|one| (one.severity, one.member, one.id)).collect()
+    }
+
+    fn asked(at: usize, seen: &[(&str, u64)]) -> Asked {
+        let row =
+            |(address, every_ms): &(&str, u64)| json!({"address": address, "every_ms": every_ms});
+        let rows: Vec<Value> = seen.iter().map(row).collect();
+        let base = format!("http://10.0.0.{at}:8008");
+        let member = Member { name: format!("n{at}"), base, row: json!({}) };
+        Asked::of(&member, &json!({ "balancers": rows })).expect("it may lead")
+    }
+
+    /// n2 was added, and HAProxy's configuration forgotten.
+    /// Spec: CON-18.
+    #[test]
+    fn a_member_that_a_balancer_does_not_ask_is_told() {
+        let (balancer, other) = (("10.0.0.9", 2_000), ("10.0.0.8", 2_000));
+        assert_eq!(found(&[&[balancer], &[balancer], &[balancer]]), []);
+        let unaware =
+            |severity| (severity, Some(String::from("n2")), String::from("balancer_unaware"));
+        assert_eq!(found(&[&[balancer], &[balancer], &[]]), [unaware(Severity::Warning)]);
+        assert_eq!(found(&[&[balancer, other], &[balancer, other], &[other]]).len(), 1);
+        assert_eq!(
+            found(&[&[balancer], &[balancer], &[("127.0.0.1", 9)]]),
+            [],
+            "it is on its host"
+        );
+        let own = [("10.0.0.0", 30_000), ("10.0.0.1", 30_000)];
+        assert_eq!(found(&[&own[..1], &own[1..]]), [], "each is watched from its own host");
+        let slow = (Severity::Info, None, String::from("balancer_slow"));
+        assert_eq!(found(&[&[("10.0.0.9", 30_000)]]), [slow]);
+    }
+
+    #[test]
+    fn members_that_never_lead_or_do_not_tell_are_left_out() {
+        let member = |row| Member { name: "n1".into(), base: String::new(), row };
+        let told = json!({"balancers": []});
+        assert!(Asked::of(&member(json!({})), &json!({"balancers": null})).is_none());
+        assert!(Asked::of(&member(json!({})), &told).is_some());
+        assert!(Asked::of(&member(json!({"tags": {"nofailover": true}})), &told).is_none());
+    }
+}

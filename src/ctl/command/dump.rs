@@ -1,0 +1,105 @@
+//! `surus dump`: the state of a running daemon, or of a stopped one from its files.
+use std::ffi::OsString;
+use std::iter;
+use std::path::PathBuf;
+
+use clap::Parser;
+use serde_json::{Map, Value, json};
+
+use crate::ctl::client::{self, Client};
+use crate::ctl::render::table;
+use crate::ctl::{Outcome, Stop};
+use surus_host::storage::offline_dump::from_state_dir;
+use surus_pure::dump::SCHEMA;
+use surus_pure::dump::text::text;
+use surus_pure::patroni::format::python_json::dumps;
+
+/// Print everything a node knows
+#[derive(Parser, Debug)]
+#[command(disable_version_flag = true)]
+struct Arguments {
+    /// The node's configuration file
+    #[arg(short = 'c', long = "config-file", value_name = "FILE")]
+    config: PathBuf,
+    /// Print JSON of a stable shape
+    #[arg(long)]
+    json: bool,
+    /// Dump every member that answers
+    #[arg(long)]
+    all: bool,
+}
+
+/// Runs `surus dump`; `args` are the words after it. Returns the exit code.
+pub fn run(args: Vec<OsString>) -> i32 {
+    let words = iter::once(OsString::from("surus dump")).chain(args);
+    let arguments = match Arguments::try_parse_from(words) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let _ = error.print();
+            return error.exit_code();
+        }
+    };
+    crate::ctl::exit_code(perform(&arguments))
+}
+
+fn perform(arguments: &Arguments) -> Outcome {
+    let config = client::load_named(&arguments.config)?;
+    let client = Client::of(config);
+    if arguments.all {
+        return print_all(&client, arguments.json);
+    }
+    let dump = own(&client)?;
+    table::line(&if arguments.json { dumps(&dump) } else { text(&dump) });
+    Ok(())
+}
+
+/// Gets the dump from the daemon if it answers, else from its state directory.
+fn own(client: &Client) -> Outcome<Value> {
+    let config = client.config.as_ref().ok_or("no configuration")?;
+    let mut silence = Vec::new();
+    for door in client::own_doors(config) {
+        match client.get(&door, "/dump").and_then(client::parse) {
+            Ok(dump) if dump["node"] == config.name => return Ok(dump),
+            Ok(dump) => silence.push(format!("{door} is {}", dump["node"])),
+            Err(error) => silence.push(error.to_string()),
+        }
+    }
+    from_state_dir(config).map_err(|error| {
+        Stop::Error(format!("no daemon answers ({}) and {error}", silence.join("; ")))
+    })
+}
+
+fn print_all(client: &Client, as_json: bool) -> Outcome {
+    // Tells the certificates by which the others are known.
+    client.cluster().ok();
+    let mut dumps_found = Vec::new();
+    let mut unreachable = Map::new();
+    let own_dump = own(client)?;
+    let name = own_dump["node"].clone();
+    for member in own_dump["cluster"]["members"].as_object().into_iter().flatten().map(|m| m.1) {
+        if member["name"] == name {
+            continue;
+        }
+        let base = client::base(member["api_url"].as_str().unwrap_or_default());
+        match client.get(&base, "/dump").and_then(client::parse) {
+            Ok(dump) => dumps_found.push(dump),
+            Err(error) => {
+                let name = member["name"].as_str().unwrap_or_default();
+                unreachable.insert(name.to_owned(), error.to_string().into());
+            }
+        }
+    }
+    dumps_found.insert(0, own_dump);
+    if as_json {
+        let all = json!({"schema": SCHEMA, "dumps": dumps_found, "unreachable": unreachable});
+        table::line(&dumps(&all));
+        return Ok(());
+    }
+    for dump in &dumps_found {
+        table::line(&text(dump));
+    }
+    for (name, error) in &unreachable {
+        table::line(&format!("{name} gives no dump: {}", error.as_str().unwrap_or_default()));
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! `members add`: what the file of a new node needs, with a fresh token (CON-8).
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::change::rows;
+use crate::ctl::Outcome;
+use crate::ctl::args::{AddMember, JoinRole, NewToken};
+use crate::ctl::client::{Client, Silence};
+use crate::ctl::command::tokens;
+use crate::ctl::render::table::line;
+
+/// Time between two looks at the members.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Longest wait for the new member: it copies the data first.
+const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
+
+pub fn add(client: &Client, order: &AddMember) -> Outcome {
+    let role = match (order.witness, order.learner) {
+        (true, _) => JoinRole::Witness,
+        (_, true) => JoinRole::Learner,
+        _ => JoinRole::Voter,
+    };
+    let scope = client.scope(&client.cluster()?);
+    let before = names(client)?;
+    let (token, issuers) =
+        tokens::issue(client, &NewToken { role, ttl: order.ttl.clone(), uses: 1 })?;
+    let postgresql = match role {
+        JoinRole::Witness => "leave out its section `postgresql`",
+        _ => "take its section `postgresql` from another node",
+    };
+    line(&format!(
+        "# For the file of the new node, which also has its own `name` and `restapi`; {postgresql}.\n\
+         # Then start Surus there. This counts until {}, for one node.\n\
+         scope: {scope}\nraft:\n  data_dir: /var/lib/surus/raft\n  self_addr: ADDRESS-OF-THE-NEW-NODE\n  \
+         token: {}",
+        issuers.until,
+        token.text()
+    ));
+    if order.wait { wait(client, &before, role) } else { Ok(()) }
+}
+
+fn names(client: &Client) -> Outcome<Vec<Value>> {
+    Ok(rows(client)?.into_iter().map(|member| member["name"].clone()).collect())
+}
+
+/// Tells each step of the new member until it has the vote that it is to get.
+fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
+    let (began, mut told, mut silence) = (Instant::now(), Value::Null, Silence::default());
+    while began.elapsed() < WAIT_MAX {
+        let seen = silence.tolerate(rows(client))?.unwrap_or_default();
+        let new = seen.into_iter().find(|member| !before.contains(&member["name"]));
+        if let Some(member) = new {
+            let vote = member["vote"].clone();
+            if vote != told {
+                let word = |value: &Value| value.as_str().unwrap_or("?").to_owned();
+                eprintln!("{} is a {}", word(&member["name"]), word(&vote));
+                told = vote;
+            }
+            if role == JoinRole::Learner || told == "voter" || told == "witness" {
+                return Ok(());
+            }
+        }
+        sleep(LOOK_EVERY);
+    }
+    Err("the new node has no vote yet: its log says why".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::ctl::testing;
+
+    /// A copy takes hours, and daemons restart meanwhile.
+    #[test]
+    fn a_member_that_is_silent_for_a_moment_ends_no_wait() {
+        let mut requests = 0;
+        let client = testing::client(move |_| {
+            requests += 1;
+            // The first one gets no answer.
+            (requests > 1).then(|| json!([{"name": "n4", "vote": "voter"}]))
+        });
+        assert_eq!(wait(&client, &[], JoinRole::Voter), Ok(()));
+    }
+}

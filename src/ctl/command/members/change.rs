@@ -1,0 +1,249 @@
+//! Changes of the membership: votes, removal, replacement, and the arbiter's place.
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::ctl::args::{RemoveMember, ReplaceMember};
+use crate::ctl::client::{ACTION_WAIT, Client, base, parse};
+use crate::ctl::render::table::line;
+use crate::ctl::{Outcome, Stop, prompt};
+
+/// Longest wait for a member that has the data to get its vote.
+const VOTE_WAIT: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// All members, each with its vote.
+pub fn rows(client: &Client) -> Outcome<Vec<Value>> {
+    let body = client.any("/members").and_then(parse)?;
+    Ok(body["members"].as_array().cloned().unwrap_or_default())
+}
+
+/// The path of a member in the REST interface.
+pub fn path_of(name: &str) -> String {
+    format!("/members/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))
+}
+
+/// Gives a member its vote back, or takes it.
+pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
+    let answer = client.change("PATCH", &path_of(name), Some(&json!({"vote": vote})))?;
+    match answer.code {
+        200 | 202 => line(answer.body.trim()),
+        _ => return Err(answer.body.trim().into()),
+    }
+    Ok(())
+}
+
+/// Removes a member that is lost for good.
+pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
+    let rows = rows(client)?;
+    let Some(member) = rows.iter().find(|member| member["name"] == *order.name) else {
+        let text = format!("{} is no member of the cluster", order.name);
+        if !order.if_exists {
+            return Err(text.into());
+        }
+        line(&text);
+        return Ok(());
+    };
+    let (vote, heard) = (&member["vote"], &member["heard_s_ago"]);
+    let vote = vote.as_str().unwrap_or("member");
+    let heard = heard.as_u64().map_or(String::from("never"), |s| format!("{s} s ago"));
+    line(&format!("{} is a {vote}; last heard {heard}", order.name));
+    if order.dry_run && order.even_if_alive {
+        return tell_removable(member);
+    }
+    if !order.force && !order.dry_run {
+        let question = match order.even_if_alive {
+            true => "may still run, and the others will not talk to it again",
+            false => "has to be off for good, and must not start again with its raft.data_dir",
+        };
+        prompt::confirm(&format!("{} {question}. Remove it?", order.name))?;
+    }
+    let query = match (order.dry_run, order.even_if_alive) {
+        (true, _) => "?dry_run",
+        (false, true) => "?even_if_alive",
+        (false, false) => "",
+    };
+    let answer = client.change("DELETE", &format!("{}{query}", path_of(&order.name)), None)?;
+    match answer.code {
+        200 | 202 => line(answer.body.trim()),
+        404 if order.if_exists => line(answer.body.trim()),
+        _ => return Err(answer.body.trim().into()),
+    }
+    if let Ok(after) = client.any("/members").and_then(parse) {
+        line(after["sentence"].as_str().unwrap_or_default());
+    }
+    Ok(())
+}
+
+/// Tells by its row whether a member may be removed though it answers, without any request for that: a member of version
+/// 0.1.0 takes one that says more than `dry_run` for an order.
+fn tell_removable(row: &Value) -> Outcome {
+    let why = row.get("not_removable").ok_or(
+        "the member that was asked has an older version of Surus, which cannot tell: upgrade it, or ask another \
+         one (-d)",
+    )?;
+    if let Some(why) = why.as_str() {
+        return Err(why.into());
+    }
+    line(&format!("{} may be removed", row["name"].as_str().unwrap_or_default()));
+    Ok(())
+}
+
+fn member_row(client: &Client, name: &str) -> Outcome<Value> {
+    let row = rows(client)?.into_iter().find(|row| row["name"] == *name);
+    row.ok_or_else(|| format!("{name} is no member of the cluster").into())
+}
+
+fn votes(row: &Value) -> bool {
+    row["vote"] == "voter" || row["vote"] == "witness"
+}
+
+/// True where the cluster remembers the removal.
+fn was_removed(client: &Client, name: &str) -> bool {
+    let what = format!("{name} is no longer a member");
+    let events = client.any("/events").and_then(parse).unwrap_or_default();
+    events.as_array().into_iter().flatten().any(|event| event["what"] == what)
+}
+
+/// Removes a lost member, and waits until another has a vote in its place.
+pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
+    let next = member_row(client, &order.with)?;
+    if next["answers"] != true {
+        return Err(format!("{} does not answer: start it first", order.with).into());
+    }
+    let lost = RemoveMember {
+        name: order.name.clone(),
+        // An earlier call may have removed it, and have ended before the other one had its vote.
+        if_exists: !votes(&next) && was_removed(client, &order.name),
+        even_if_alive: false,
+        dry_run: false,
+        force: order.force,
+    };
+    remove(client, &lost)?;
+    if next["without_vote"].is_string() {
+        set_vote(client, &order.with, true)?;
+    }
+    await_vote(client, &order.with, VOTE_WAIT)?;
+    line(&format!("{} votes in its place", order.with));
+    Ok(())
+}
+
+/// Looks until this member has a vote. A look without an answer is repeated: daemons may restart meanwhile.
+fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
+    let began = Instant::now();
+    loop {
+        let seen = member_row(client, name);
+        if seen.as_ref().is_ok_and(votes) {
+            return Ok(());
+        }
+        if began.elapsed() >= at_most {
+            let why = match seen {
+                Err(Stop::Error(why)) => format!("whether {name} has a vote is not known: {why}"),
+                _ => format!("{name} has no vote yet: it gets one when it has caught up"),
+            };
+            return Err(why.into());
+        }
+        sleep(LOOK_EVERY);
+    }
+}
+
+/// Asks the arbiter itself: only it can hand its part over.
+pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
+    let rows = rows(client)?;
+    let now = rows.iter().find(|row| row["arbiter"] == true).and_then(|row| row["name"].as_str());
+    let now =
+        now.ok_or("no arbiter is known, as no majority answers: start the members that are down")?;
+    let cluster = client.cluster()?;
+    let url = cluster["surus"]["members"][now]["api_url"].as_str();
+    let url = url.ok_or_else(|| format!("the REST address of {now} is not known"))?;
+    let order = json!({"member": to});
+    let answer = client.call("POST", &base(url), "/arbiter", Some(&order), ACTION_WAIT)?;
+    if answer.code != 200 {
+        return Err(answer.body.trim().into());
+    }
+    line(answer.body.trim());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    /// A cluster that has lost n2, and whose only other member is n4. It votes from this look at the members on.
+    fn cluster(votes_at: usize) -> Client {
+        let mut looks = 0;
+        testing::client(move |asked| {
+            if asked.starts_with("GET /events ") {
+                return Some(json!([{"what": "n2 is no longer a member"}]));
+            }
+            looks += usize::from(asked.starts_with("GET /members "));
+            let vote = if looks >= votes_at { "voter" } else { "learner" };
+            Some(json!([{"name": "n4", "vote": vote, "answers": true}]))
+        })
+    }
+
+    #[test]
+    fn a_replacement_that_was_done_by_half_goes_on() {
+        let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
+        assert_eq!(replace(&cluster(3), &order), Ok(()));
+        assert!(replace(&cluster(0), &order).is_err(), "nothing is left to do: a mistyped name");
+    }
+
+    #[test]
+    fn a_missing_answer_ends_no_wait_for_a_vote() {
+        let mut was_silent = false;
+        let restarts = testing::client(move |asked| {
+            let is_silent = !was_silent && asked.starts_with("GET /members ");
+            was_silent |= is_silent;
+            (!is_silent).then(|| json!([{"name": "n4", "vote": "voter"}]))
+        });
+        assert_eq!(await_vote(&restarts, "n4", VOTE_WAIT), Ok(()));
+        let silent = testing::client(|_| None);
+        let told = format!("{:?}", await_vote(&silent, "n4", Duration::ZERO));
+        assert!(told.contains(&format!("{} does not answer", silent.doors()[0])), "{told}");
+    }
+
+    /// A member of version 0.1.0 removed the other one without a question.
+    #[test]
+    fn a_dry_run_that_insists_sends_no_order() {
+        let ended = |row: Value| {
+            let client =
+                testing::client(move |asked| asked.starts_with("GET ").then(|| json!([row])));
+            let order = RemoveMember {
+                name: "n2".into(),
+                if_exists: false,
+                even_if_alive: true,
+                dry_run: true,
+                force: true,
+            };
+            remove(&client, &order)
+        };
+        assert_eq!(ended(json!({"name": "n2", "not_removable": null})), Ok(()));
+        let leads = json!({"name": "n2", "not_removable": "it leads"});
+        assert_eq!(ended(leads), Err("it leads".into()));
+        let told = format!("{:?}", ended(json!({"name": "n2"})));
+        assert!(told.contains("an older version"), "{told}");
+    }
+
+    /// It went on to the end, and the lost member kept its vote.
+    #[test]
+    fn a_mistyped_name_replaces_no_member() {
+        let order = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
+        let told: Outcome = Err("m2 is no member of the cluster".into());
+        assert_eq!(replace(&cluster(3), &order), told);
+    }
+
+    /// The cluster would have a voter less.
+    #[test]
+    fn a_member_that_is_down_replaces_no_other() {
+        let row = |name: &str| json!({"name": name, "vote": "voter", "answers": false});
+        let rows = json!([row("n2"), row("n4")]);
+        let client = testing::client(move |_| Some(rows.clone()));
+        let order = ReplaceMember { name: "n2".into(), with: "n4".into(), force: true };
+        let told: Outcome = Err("n4 does not answer: start it first".into());
+        assert_eq!(replace(&client, &order), told);
+    }
+}

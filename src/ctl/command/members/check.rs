@@ -1,0 +1,95 @@
+//! `members check`: whether all members have the same state behind the same entry of the log (CON-17).
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::ctl::client::{Client, base, parse};
+use crate::ctl::render::table::line;
+use crate::ctl::{Outcome, Stop};
+
+/// Looks until all members have applied the same entry: in most clusters there is one in minutes.
+const LOOKS: u32 = 50;
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The state of one member: its last entry, and the digest behind it.
+type State = (u64, String);
+
+/// Ends with 1 where a member was not asked, too: its state may be another.
+pub fn check(client: &Client) -> Outcome {
+    let body = client.cluster()?;
+    let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
+    for _ in 0..LOOKS {
+        let (mut states, mut silent) = (BTreeMap::new(), Vec::new());
+        for (name, member) in &members {
+            match state(client, member) {
+                Some(state) => drop(states.insert(name.clone(), state)),
+                None => silent.push(name.as_str()),
+            }
+        }
+        if let Some(judged) = judge(&states) {
+            if !silent.is_empty() {
+                eprintln!("not asked, because they do not answer: {}", silent.join(", "));
+            }
+            line(&judged?);
+            return if silent.is_empty() { Ok(()) } else { Err(Stop::Code(1)) };
+        }
+        sleep(LOOK_EVERY);
+    }
+    Err("the members never stood at the same entry, as so many are written now: try again when it is quieter".into())
+}
+
+fn state(client: &Client, member: &Value) -> Option<State> {
+    let answer = client.get(&base(member["api_url"].as_str()?), "/members").and_then(parse).ok()?;
+    let state = &answer["state"];
+    Some((state["entry"].as_u64()?, state["digest"].as_str()?.to_owned()))
+}
+
+/// `None`: they stand at different entries, and cannot be compared.
+fn judge(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
+    let mut by_digest: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let entry = states.values().next().map_or(0, |(entry, _)| *entry);
+    for (name, (at, digest)) in states {
+        if *at != entry {
+            return None;
+        }
+        by_digest.entry(digest).or_default().push(name);
+    }
+    let names = |(digest, names): (&&str, &Vec<&str>)| format!("{digest} on {}", names.join(", "));
+    let text = by_digest.iter().map(names).collect::<Vec<_>>().join("; ");
+    Some(match by_digest.len() {
+        0 => Err("no member answers".into()),
+        1 => Ok(format!("the same state at entry {entry}: {text}")),
+        _ => Err(format!(
+            "THE STATES DIFFER at entry {entry}: {text}. Stop the members that are fewer, move their \
+             raft.data_dir aside, and start them again; please report it with their dumps"
+        )
+        .into()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Spec: CON-17.
+    #[test]
+    fn members_that_differ_are_named_with_the_entry() {
+        let judged = |states: &[(&str, u64, &str)]| {
+            let state = |(name, entry, digest): &(&str, u64, &str)| {
+                (name.to_string(), (*entry, digest.to_string()))
+            };
+            judge(&states.iter().map(state).collect())
+        };
+        assert_eq!(judged(&[("n1", 7, "aa"), ("n2", 8, "aa")]), None);
+        let same = judged(&[("n1", 7, "aa"), ("n2", 7, "aa")]);
+        assert_eq!(same, Some(Ok("the same state at entry 7: aa on n1, n2".into())));
+        match judged(&[("n1", 7, "aa"), ("n2", 7, "bb"), ("n3", 7, "aa")]) {
+            Some(Err(Stop::Error(said))) => {
+                assert!(said.contains("at entry 7: aa on n1, n3; bb on n2."), "{said}");
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}

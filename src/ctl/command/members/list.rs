@@ -1,0 +1,119 @@
+//! `members` and `arbiter`: votes, tolerated failures, and who arbitrates.
+use serde_json::{Value, json};
+
+use super::{add, change, check, move_address, rekey};
+use crate::ctl::args::{Arbiter, ArbiterTask, Format, Members, MembersTask};
+use crate::ctl::client::{Client, parse};
+use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::{Outcome, select};
+
+const COLUMNS: [Column; 12] = [
+    Column::left("Member"),
+    Column::left("Raft id"),
+    Column::left("Address"),
+    Column::left("Vote"),
+    Column::left("Role"),
+    Column::left("Answers"),
+    Column::right("Heard s ago"),
+    Column::right("Lag"),
+    Column::right("Log trails by"),
+    Column::right("Log write ms"),
+    Column::left("Version"),
+    Column::left("Since"),
+];
+
+pub fn members(client: &Client, task: &Members) -> Outcome {
+    match &task.task {
+        Some(MembersTask::Add(order)) => add::add(client, order),
+        Some(MembersTask::Promote(member)) => change::set_vote(client, &member.name, true),
+        Some(MembersTask::Demote(member)) => change::set_vote(client, &member.name, false),
+        Some(MembersTask::Remove(order)) => change::remove(client, order),
+        Some(MembersTask::Replace(order)) => change::replace(client, order),
+        Some(MembersTask::Move(order)) => move_address::move_member(client, order),
+        Some(MembersTask::Check) => check::check(client),
+        Some(MembersTask::Rekey(order)) => rekey::rekey(client, order),
+        None => show(client, task),
+    }
+}
+
+/// Shows the arbiter, or moves it.
+pub fn arbiter(client: &Client, task: &Arbiter) -> Outcome {
+    if let Some(ArbiterTask::Move(to)) = &task.task {
+        return change::move_arbiter(client, &to.name);
+    }
+    let body = client.any("/members").and_then(parse)?;
+    line(body["arbiter"].as_str().unwrap_or_default());
+    Ok(())
+}
+
+fn show(client: &Client, task: &Members) -> Outcome {
+    select::cluster(client, task.cluster.as_deref())?;
+    let body = client.any("/members").and_then(parse)?;
+    if task.format == Format::Json {
+        line(&surus_pure::patroni::format::python_json::dumps(&body));
+        return Ok(());
+    }
+    let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
+    line(&table::render(task.format, None, &COLUMNS, &rows));
+    if task.format == Format::Pretty {
+        line(&below(&body));
+    }
+    Ok(())
+}
+
+/// Text below the table.
+fn below(body: &Value) -> String {
+    let sentence = body["sentence"].as_str().unwrap_or_default();
+    if body["quorum"] != false {
+        return format!(" {sentence}");
+    }
+    let node = body["node"].as_str().unwrap_or("?");
+    let age = body["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
+    format!(" No quorum: shown is what member {node} knew {age} s ago\n {sentence}")
+}
+
+fn row(member: &Value) -> Row {
+    let answers = if member["answers"] == true { "yes" } else { "no" };
+    let role = match (member["role"].as_str().unwrap_or_default(), member["arbiter"] == true) {
+        (role, true) => format!("{role}, arbiter"),
+        (role, false) => role.to_owned(),
+    };
+    let vote = member["vote"].as_str().unwrap_or_default();
+    let vote = match (member["removing"] == true, member["without_vote"].as_str()) {
+        (true, _) => format!("{vote}, being removed"),
+        (false, Some(why)) => format!("{vote}, {why}"),
+        (false, None) => vote.to_owned(),
+    };
+    let day = member["since"].as_str().and_then(|since| since.get(..10));
+    let cells = json!({"Member": member["name"], "Raft id": member["raft_id"],
+        "Address": member["address"], "Vote": vote, "Role": role, "Answers": answers,
+        "Heard s ago": member["heard_s_ago"], "Lag": member["lag"],
+        "Log trails by": member["log_trails_by"], "Log write ms": member["log_write_ms_max"],
+        "Version": member["version"], "Since": day});
+    cells.as_object().cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_says_who_is_on_its_way_out() {
+        let shown =
+            row(&json!({"name": "n4", "vote": "voter", "removing": true, "role": "replica",
+            "answers": false, "heard_s_ago": 90, "arbiter": false}));
+        assert_eq!(shown["Vote"], "voter, being removed");
+        let since = "2026-01-31T07:05:00.123Z";
+        let held = row(&json!({"vote": "learner", "without_vote": "by order", "since": since}));
+        assert_eq!((&shown["Since"], &held["Since"]), (&json!(null), &json!("2026-01-31")));
+        assert_eq!(held["Vote"], "learner, by order");
+        assert_eq!((&shown["Answers"], &shown["Heard s ago"]), (&json!("no"), &json!(90)));
+    }
+
+    #[test]
+    fn without_a_quorum_the_age_of_the_knowledge_is_said() {
+        let body = json!({"quorum": false, "node": "n1", "quorum_age_s": 7, "sentence": "s"});
+        assert_eq!(below(&body), " No quorum: shown is what member n1 knew 7 s ago\n s");
+        assert_eq!(below(&json!({"quorum": true, "sentence": "s"})), " s");
+    }
+}

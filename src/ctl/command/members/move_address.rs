@@ -1,0 +1,102 @@
+//! `members move`: the other members dial one at its new Raft address.
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::change::path_of;
+use crate::ctl::Outcome;
+use crate::ctl::args::MoveMember;
+use crate::ctl::client::{Client, Response, base};
+use crate::ctl::render::table::line;
+use surus_pure::problem::Problem;
+
+/// Longest wait for an answer: a member looks for ten seconds whether it reaches the one that has moved.
+const ANSWER_WAIT: Duration = Duration::from_secs(15);
+
+/// A member's name, and its answer; an error where there was none.
+type Told = (String, Result<Response, Problem>);
+
+/// Has the other members dial one at its new address. Each of them is asked: without a majority none can tell the rest.
+pub fn move_member(client: &Client, order: &MoveMember) -> Outcome {
+    let mut is_dialled = false;
+    for (name, answer) in tell_others(client, order, ANSWER_WAIT)? {
+        let told = match answer {
+            Ok(answer) => {
+                is_dialled |= matches!(answer.code, 200 | 202);
+                answer.body.trim().to_owned()
+            }
+            Err(silence) => silence.to_string(),
+        };
+        line(&format!("{name}: {told}"));
+    }
+    if is_dialled {
+        return Ok(());
+    }
+    Err(format!("no member dials {} there", order.name).into())
+}
+
+/// Tells them the new address, all at once: one whose daemon is frozen holds up no other.
+fn tell_others(client: &Client, order: &MoveMember, wait: Duration) -> Outcome<Vec<Told>> {
+    let body = client.cluster()?;
+    let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
+    let others = members.into_iter().filter(|(name, _)| *name != order.name);
+    let calls = others.map(|(name, member)| {
+        let (client, path) = (client.clone(), path_of(&order.name));
+        let door = base(member["api_url"].as_str().unwrap_or_default());
+        let wanted = json!({"address": order.address});
+        let call = move || client.call("PATCH", &door, &path, Some(&wanted), wait);
+        (name, thread::spawn(call))
+    });
+    let calls: Vec<_> = calls.collect();
+    let answers = calls.into_iter().map(|(name, call)| (name, call.join().expect("it ends")));
+    Ok(answers.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::ctl::testing;
+
+    fn listener() -> TcpListener {
+        TcpListener::bind("127.0.0.1:0").expect("a free port")
+    }
+
+    /// Tells n1 and n2, which are both asked there, that n3 has moved; true of each that answers.
+    fn told_at(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
+        let at = listener.local_addr().expect("it listens");
+        let member = json!({"api_url": format!("http://{at}/patroni")});
+        let members = json!({"n1": member, "n2": member, "n3": member});
+        let client = testing::client(move |_| Some(json!({"surus": {"members": members}})));
+        let order = MoveMember { name: "n3".into(), address: "10.0.0.9:2380".into() };
+        let answers = tell_others(&client, &order, wait).expect("a member names the others");
+        answers.into_iter().map(|(name, answer)| (name, answer.is_ok())).collect()
+    }
+
+    /// Each frozen daemon held up the next member for ten minutes.
+    #[test]
+    fn members_are_told_of_a_move_all_at_once() {
+        let asked = listener();
+        let own = asked.try_clone().expect("a second handle");
+        thread::spawn(move || {
+            // None is answered before both are asked.
+            let both: Vec<TcpStream> = own.incoming().flatten().take(2).collect();
+            for mut stream in both {
+                testing::request(&mut stream);
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").ok();
+            }
+        });
+        let answers = [("n1".to_owned(), true), ("n2".to_owned(), true)];
+        assert_eq!(told_at(&asked, ANSWER_WAIT), answers);
+    }
+
+    /// They dial it there only once the log has the address.
+    #[test]
+    fn members_that_do_not_answer_are_named() {
+        let silent = [("n1".to_owned(), false), ("n2".to_owned(), false)];
+        assert_eq!(told_at(&listener(), Duration::from_millis(20)), silent);
+    }
+}

@@ -1,0 +1,22 @@
+//! The implementation of each command.
+pub mod bootstrap;
+pub mod chart;
+pub(crate) mod config;
+pub(crate) mod doctor;
+pub mod dump;
+pub(crate) mod events;
+pub mod generate;
+pub(crate) mod list;
+pub(crate) mod members;
+pub(crate) mod pause;
+pub(crate) mod query;
+pub(crate) mod reinit;
+pub(crate) mod remove;
+pub mod replay;
+pub(crate) mod restart;
+pub(crate) mod show;
+pub(crate) mod standby;
+pub(crate) mod switchover;
+pub(crate) mod tokens;
+pub(crate) mod upgrade;
+pub mod validate;

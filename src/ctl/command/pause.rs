@@ -1,0 +1,205 @@
+//! `pause` and `resume`: maintenance mode.
+//!
+//! A pause is in force when every member that is heard has applied it, and the leader's guard has no deadline any more;
+//! it is over when that guard has one again.
+use std::thread;
+use std::time::{Duration, Instant};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use super::restart::cycle_s;
+use crate::ctl::args::{Pause, Resume};
+use crate::ctl::client::{Client, Response, parse};
+use crate::ctl::render::table::{failed, line};
+use crate::ctl::{Outcome, Stop, select};
+
+const POLL: Duration = Duration::from_millis(100);
+/// Shortest limit for all members to follow.
+const WAIT: Duration = Duration::from_secs(10);
+/// The same without `--wait`, for a line that names those who lack.
+const GLANCE: Duration = Duration::from_secs(1);
+/// A member that was not heard for longer is not waited for, in s.
+const HEARD_S_MAX: u64 = 10;
+
+pub fn pause(client: &Client, task: &Pause) -> Outcome {
+    let (_, body) = select::cluster(client, task.cluster.as_deref()).map_err(unheard)?;
+    if body["pause"] == true {
+        return Err("Cluster is already paused".into());
+    }
+    let answer = client.change("PATCH", "/config", Some(&json!({"pause": true})))?;
+    if refused("pause", &answer) {
+        return Ok(());
+    }
+    follow(client, task.wait, true)
+}
+
+pub fn resume(client: &Client, task: &Resume) -> Outcome {
+    let (_, body) = select::cluster(client, task.cluster.as_deref()).map_err(unheard)?;
+    let waits = !body["surus"]["resume_waits_for"].is_null();
+    let paused = body["pause"] == true || waits;
+    if !paused && task.leader_is_down.is_none() {
+        return Err("Cluster is not paused".into());
+    }
+    if paused {
+        let path = config_path(&task.demote);
+        let answer = client.change("PATCH", &path, Some(&json!({"pause": null})))?;
+        if refused("resume", &answer) {
+            return Ok(());
+        }
+    }
+    if let Some(leader) = &task.leader_is_down {
+        let answer = client.change("POST", "/leader-is-down", Some(&json!({"leader": leader})))?;
+        if answer.code != 200 {
+            return Err(answer.body.trim().into());
+        }
+    }
+    if paused { follow(client, task.wait, false) } else { Ok(()) }
+}
+
+/// Patroni's words where no member can be asked, and the reason behind them.
+fn unheard(why: Stop) -> Stop {
+    match why {
+        Stop::Error(why) => format!("Can not find accessible cluster member: {why}").into(),
+        other => other,
+    }
+}
+
+/// The configuration, for a change that demotes these members.
+fn config_path(demote: &[String]) -> String {
+    let escaped = |name: &String| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
+    let named: Vec<_> = demote.iter().map(|name| format!("demote={}", escaped(name))).collect();
+    if named.is_empty() { "/config".into() } else { format!("/config?{}", named.join("&")) }
+}
+
+/// Prints the refusal of a member, which ends the command with 0, as Patroni's does.
+fn refused(what: &str, answer: &Response) -> bool {
+    let refused = answer.code != 200;
+    if refused {
+        let said = answer.body.trim();
+        let code = answer.code;
+        line(&failed(format_args!("{what} cluster management status code={code}, ({said})")));
+    }
+    refused
+}
+
+fn follow(client: &Client, wait: bool, paused: bool) -> Outcome {
+    let what = if paused { "pause" } else { "resume" };
+    if wait {
+        line(&format!("'{what}' request sent, waiting until it is recognized by all nodes"));
+    }
+    let at_most = if wait { patience(client) } else { GLANCE };
+    let left = await_all(client, paused, at_most);
+    if let Some(left) = left.as_ref().filter(|_| wait) {
+        let seconds = at_most.as_secs();
+        let text = format!(
+            "the {what} is not in force everywhere after {seconds} s: {left}; the request stands"
+        );
+        return Err(text.into());
+    }
+    line(&format!("Success: cluster management is {what}d"));
+    if let Some(left) = left {
+        line(&format!("Not in force yet: {left}"));
+    }
+    Ok(())
+}
+
+/// The limit for all members to follow: a second more than their cycle takes.
+fn patience(client: &Client) -> Duration {
+    let config = client.any("/config").and_then(parse).unwrap_or_default();
+    WAIT.max(Duration::from_secs(cycle_s(&config) + 1))
+}
+
+/// Looks until all have followed, or for `at_most`; then returns what the last look found. One without an answer is
+/// repeated: daemons may restart meanwhile.
+fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String> {
+    let begun = Instant::now();
+    loop {
+        let left = match client.cluster().map(|body| lacking(&body, paused).join(", ")) {
+            Ok(left) if left.is_empty() => return None,
+            Ok(left) => format!("{left} did not follow"),
+            Err(silent) => silent.into(),
+        };
+        if begun.elapsed() > at_most {
+            return Some(left);
+        }
+        thread::sleep(POLL);
+    }
+}
+
+/// The members that are heard and have not followed yet, and the leader that the end of a pause waits for.
+fn lacking(body: &Value, paused: bool) -> Vec<String> {
+    let own = &body["surus"];
+    let waited = own["resume_waits_for"].as_str();
+    let members = own["members"].as_object().into_iter().flatten();
+    let lacks = |member: &Value| {
+        let heard = member["heard_s_ago"].as_u64().is_some_and(|ago_s| ago_s <= HEARD_S_MAX);
+        heard && member["left"] != true && member["paused"] != paused
+    };
+    let found = members.filter(|(name, member)| waited == Some(name.as_str()) || lacks(member));
+    found.map(|(name, _)| name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    /// The request was accepted, and its members may restart meanwhile.
+    #[test]
+    fn a_missing_answer_ends_no_wait_for_a_pause() {
+        let member = json!({"surus": {"members": {"n1": {"heard_s_ago": 0, "paused": true}}}});
+        let mut is_silent = true;
+        let answer = move |_: &str| (!std::mem::take(&mut is_silent)).then(|| member.clone());
+        let restarts = testing::client(answer);
+        assert_eq!(await_all(&restarts, true, WAIT), None);
+        let left = await_all(&restarts, false, Duration::ZERO);
+        assert_eq!(left.as_deref(), Some("n1 did not follow"));
+        let silent = testing::client(|_| None);
+        let left = await_all(&silent, true, Duration::ZERO).expect("no member answers");
+        assert!(left.contains(&format!("{} does not answer", silent.doors()[0])), "{left}");
+    }
+
+    /// Spec: PA-50.
+    #[test]
+    fn members_with_long_cycles_are_waited_for_longer() {
+        let slow = json!({"ttl": 90, "loop_wait": 60, "retry_timeout": 10});
+        let patience_s =
+            |answer: Option<Value>| patience(&testing::client(move |_| answer.clone())).as_secs();
+        assert_eq!([Some(slow), Some(json!({"ttl": 30})), None].map(patience_s), [61, 10, 10]);
+    }
+
+    /// Spec: PA-18.
+    #[test]
+    fn without_a_member_to_ask_patronis_words_come_first() {
+        let task = Pause { cluster: None, wait: false };
+        match pause(&testing::client(|_| None), &task) {
+            Err(Stop::Error(why)) => assert!(why.starts_with("Can not find accessible cluster")),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn each_member_that_is_to_be_demoted_is_named() {
+        let path = |names: &[&str]| {
+            config_path(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
+        };
+        assert_eq!((&*path(&[]), &*path(&["n1"])), ("/config", "/config?demote=n1"));
+        assert_eq!(path(&["n1", "b&c"]), "/config?demote=n1&demote=b%26c");
+    }
+
+    /// Spec: PA-50, HA-3.
+    #[test]
+    fn who_is_heard_and_has_not_followed_is_named() {
+        let members = json!({
+            "n1": {"heard_s_ago": 0, "paused": false}, "n2": {"heard_s_ago": 1, "paused": true},
+            "n3": {"heard_s_ago": 99, "paused": false}, "n4": {"left": true, "heard_s_ago": 1, "paused": false},
+            "n5": {},
+        });
+        let mut body = json!({"surus": {"members": members}});
+        assert_eq!(lacking(&body, true), ["n1"]);
+        assert_eq!(lacking(&body, false), ["n2"]);
+        body["surus"]["resume_waits_for"] = "n3".into();
+        assert_eq!(lacking(&body, false), ["n2", "n3"], "its guard has no deadline yet");
+    }
+}

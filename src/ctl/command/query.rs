@@ -1,0 +1,333 @@
+//! `query`: a statement on one member of the cluster, chosen by name or role.
+mod login;
+
+use std::path::Path;
+use std::{fs, io};
+
+use serde_json::{Number, Value};
+use tokio_postgres::types::Type;
+
+use super::list;
+use crate::ctl::Outcome;
+use crate::ctl::args::{Format, Query, RoleChoice};
+use crate::ctl::client::Client;
+use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::select::{self, Member};
+use login::Login;
+use surus_host::postgres::client::error::sqlstate;
+use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
+use surus_pure::config::value::scalar::python_text;
+use surus_pure::problem::Problem;
+
+/// Name of the session, as patronictl's.
+const APPLICATION: &str = "Patroni ctl";
+
+/// Runs the statement once, or again and again; what fails is a row, as patronictl has it.
+pub fn query(client: &Client, task: &Query) -> Outcome {
+    let sql = match (&task.command, &task.file) {
+        (Some(_), Some(_)) => {
+            return Err("--file and --command are mutually exclusive options".into());
+        }
+        (None, None) => return Err("You need to specify either --command or --file".into()),
+        (Some(sql), None) => sql.clone(),
+        (None, Some(path)) => statement(path)?,
+    };
+    if task.role.is_some() && task.member.is_some() {
+        return Err("--role and --member are mutually exclusive options".into());
+    }
+    let login = Login::of(task)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let mut kept = None;
+    loop {
+        let answer = runtime.block_on(ask(client, task, &login, &sql, &mut kept))?;
+        let row = |text: &str| line(&format!("{}{}{text}", list::now_s(), task.delimiter));
+        match answer {
+            Ok(Some(table)) => line(&shown(task, &table)),
+            // Patroni's driver finds it an error to ask for rows here. The statement is done.
+            Ok(None) => row("ERROR, SQLSTATE: no results to fetch"),
+            Err(text) => {
+                table::note_failure();
+                row(&text);
+            }
+        }
+        let Some(pause) = task.watch.every() else { return Ok(()) };
+        std::thread::sleep(pause);
+    }
+}
+
+/// The statement in this file; `-` is standard input.
+fn statement(path: &Path) -> Outcome<String> {
+    let read = match path.as_os_str() == "-" {
+        true => io::read_to_string(io::stdin()),
+        false => fs::read_to_string(path),
+    };
+    read.map_err(|error| format!("--file: {}: {error}", path.display()).into())
+}
+
+/// A session, and the name of its member.
+type Open = (String, Session);
+
+/// The result, `None` for a statement without one; or the failure in patronictl's words. The session is `kept` for the
+/// next time unless something has failed on it.
+async fn ask(
+    client: &Client,
+    task: &Query,
+    login: &Login,
+    sql: &str,
+    kept: &mut Option<Open>,
+) -> Outcome<Result<Option<Table>, String>> {
+    let (_, body) = select::cluster(client, task.cluster.as_deref())?;
+    let Some(open) = session(&select::all(&body), task, login, kept.take()).await else {
+        return Ok(Err(format!("No connection {}is available", sought(task))));
+    };
+    let table = open.1.table(sql).await;
+    *kept = table.is_ok().then_some(open);
+    Ok(table.map_err(|problem| format!("ERROR, SQLSTATE: {}", state_of(&problem))))
+}
+
+fn sought(task: &Query) -> String {
+    match (&task.member, task.role) {
+        (Some(name), _) => format!("to member {name} "),
+        (None, Some(role)) => format!("to role {} ", select::word(role)),
+        (None, None) => String::new(),
+    }
+}
+
+fn state_of(problem: &Problem) -> String {
+    let text = problem.to_string();
+    sqlstate(&text).unwrap_or(&text).to_owned()
+}
+
+/// A session with the first member that fits, answers, and is what its role says: the one that is kept, if its member
+/// still is. Without one standard error has the reasons: patronictl's answer does not, and scripts read that.
+async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>) -> Option<Open> {
+    let role = task.role.unwrap_or(RoleChoice::Leader);
+    let fits = |member: &&Member| match &task.member {
+        Some(name) => member.name == *name,
+        None => select::has_role(member, role),
+    };
+    let recovers = match role {
+        RoleChoice::Primary => Some(false),
+        RoleChoice::Replica | RoleChoice::Standby | RoleChoice::StandbyLeader => Some(true),
+        RoleChoice::Leader | RoleChoice::Any => None,
+    };
+    if let Some((name, session)) = kept
+        && all.iter().filter(fits).any(|member| member.name == name)
+        && begins_anew(&session).await
+        && (recovers.is_none() || in_recovery(&session).await == recovers)
+    {
+        return Some((name, session));
+    }
+    let mut refusals = Vec::new();
+    for member in all.iter().filter(fits) {
+        let Some(to) = login.at(&member.row) else { continue };
+        let session = match Session::open_for_user(&to, APPLICATION).await {
+            Ok(session) => session,
+            Err(refused) => {
+                refusals.push(format!("{}: {}", member.name, Problem::from(refused)));
+                continue;
+            }
+        };
+        // A member that does not tell is not what was asked for.
+        if recovers.is_none() || in_recovery(&session).await == recovers {
+            return Some((member.name.clone(), session));
+        }
+    }
+    refusals.iter().for_each(|refusal| eprintln!("{refusal}"));
+    None
+}
+
+/// Takes back what the last statement has left in its session, such as a temporary table or a transaction. False: that
+/// cannot be, as its server has ended, or is silent: after the loss of its host the kernel waits for minutes.
+async fn begins_anew(session: &Session) -> bool {
+    let cleared = tokio::time::timeout(CONNECT_TIMEOUT, session.run("DISCARD ALL"));
+    cleared.await.is_ok_and(|cleared| cleared.is_ok())
+}
+
+/// Is the server in recovery? `None`: it does not tell, or has ended.
+async fn in_recovery(session: &Session) -> Option<bool> {
+    let told = session.value("SELECT pg_catalog.pg_is_in_recovery()").await.ok()?;
+    told.map(|told| told == "t")
+}
+
+fn shown(task: &Query, table: &Table) -> String {
+    let cells = |row: &Vec<Option<String>>| -> Vec<Value> {
+        row.iter()
+            .enumerate()
+            .map(|(at, cell)| value(cell.as_deref(), table.types.get(at)))
+            .collect()
+    };
+    let rows = table.rows.iter().map(cells);
+    let texts = |row: Vec<Value>| -> Vec<String> { row.iter().map(python_text).collect() };
+    match task.format {
+        Format::Tsv => {
+            let lines = [table.names.clone()].into_iter().chain(rows.map(texts));
+            lines.map(|row| row.join(&task.delimiter)).collect::<Vec<_>>().join("\n")
+        }
+        Format::Pretty => {
+            // Two columns may have one name.
+            let keys: Vec<String> = (0..table.names.len()).map(|at| at.to_string()).collect();
+            let columns = keys.iter().zip(&table.names);
+            let columns: Vec<_> =
+                columns.map(|(key, name)| Column::left(key).headed(name)).collect();
+            let row =
+                |row| keys.iter().cloned().zip(texts(row).into_iter().map(Value::from)).collect();
+            table::render(task.format, None, &columns, &rows.map(row).collect::<Vec<Row>>())
+        }
+        Format::Json | Format::Yaml => {
+            let columns: Vec<_> = table.names.iter().map(|name| Column::left(name)).collect();
+            let row = |row: Vec<Value>| table.names.iter().cloned().zip(row).collect();
+            table::render(task.format, None, &columns, &rows.map(row).collect::<Vec<Row>>())
+        }
+    }
+}
+
+/// A value as Patroni's driver hands it on: a boolean, a number or JSON by its type; anything else, and one whose type is
+/// not known, is PostgreSQL's text.
+fn value(text: Option<&str>, its: Option<&Type>) -> Value {
+    let Some(text) = text else { return Value::Null };
+    let read: Option<Value> = match its {
+        Some(&Type::BOOL) => Some(Value::Bool(text == "t")),
+        Some(&(Type::INT2 | Type::INT4 | Type::INT8 | Type::OID)) => {
+            text.parse::<i64>().ok().map(Value::from)
+        }
+        Some(&(Type::FLOAT4 | Type::FLOAT8)) => {
+            text.parse().ok().and_then(Number::from_f64).map(Value::Number)
+        }
+        Some(&(Type::JSON | Type::JSONB)) => serde_json::from_str(text).ok(),
+        _ => None,
+    };
+    read.unwrap_or_else(|| text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU16, Ordering};
+    use std::sync::{Arc, mpsc};
+
+    use clap::Parser;
+    use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+    use crate::ctl::args::{Arguments, Task};
+    use crate::ctl::testing;
+    use surus_host::postgres::testing::{answering, listening};
+
+    #[test]
+    fn an_error_is_its_sqlstate() {
+        let problem = Problem::from("ERROR: no such table (SQLSTATE 42P01)");
+        assert_eq!(state_of(&problem), "42P01");
+    }
+
+    /// Each connection costs the server a process, and a busy one may have none left.
+    /// Spec: CL-1.
+    #[tokio::test]
+    async fn a_repeated_statement_keeps_its_connection() {
+        let (asks, asked) = mpsc::channel();
+        let to = answering(move |question| {
+            asks.send(question.to_owned()).ok();
+            vec!["f".into()]
+        });
+        let port = Arc::new(AtomicU16::new(to.await.port));
+        let seen = port.clone();
+        let client = testing::client(move |_| {
+            let port = seen.load(Ordering::Relaxed);
+            Some(json!([{"name": "a", "role": "leader", "host": "127.0.0.1", "port": port}]))
+        });
+        let (task, login) = without_tls();
+        let mut kept = None;
+        let mut answers = async || ask(&client, &task, &login, "SELECT false", &mut kept).await;
+        assert!(answers().await.is_ok_and(|answer| answer.is_ok()));
+        port.store(1, Ordering::Relaxed); // where nothing listens
+        assert!(answers().await.is_ok_and(|answer| answer.is_ok()), "it connects anew");
+        let cleared = asked.try_iter().filter(|question| question.contains("DISCARD ALL")).count();
+        assert_eq!(cleared, 1, "a temporary table of the first time would be in the way");
+    }
+
+    /// A statement on the leader, and its login at a server without TLS.
+    fn without_tls() -> (Query, Login) {
+        let words = ["patronictl", "query", "-c", "SELECT false", "-U", "boss", "-d", "d"];
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+            panic!("no query")
+        };
+        let login = Login { sslmode: Some("disable".into()), ..Login::of(&task).expect("a login") };
+        (task, login)
+    }
+
+    /// With `--watch` nothing was seen of a failover for a quarter of an hour.
+    #[tokio::test]
+    async fn a_connection_to_a_host_that_is_gone_is_not_kept() {
+        let (listener, gone) = listening().await;
+        let lets_in = async {
+            let (mut server, _) = listener.accept().await.expect("a client");
+            assert!(server.read(&mut [0; 4096]).await.expect("it asks") > 0);
+            let welcome = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+            server.write_all(welcome).await.expect("it waits for that");
+            server
+        };
+        let (silent, _server) = tokio::join!(Session::open_for_user(&gone, "test"), lets_in);
+        let kept = Some((String::from("a"), silent.expect("it is let in")));
+        let port = answering(|_| vec!["f".into()]).await.port;
+        let row = json!({"name": "a", "role": "leader", "host": "127.0.0.1", "port": port});
+        let all = select::all(&json!({"members": [row]}));
+        let (task, login) = without_tls();
+        let answer = async {
+            let (_, open) = session(&all, &task, &login, kept).await.expect("a new session");
+            in_recovery(&open).await
+        };
+        let answer = tokio::time::timeout(10 * CONNECT_TIMEOUT, answer).await;
+        assert_eq!(answer, Ok(Some(false)));
+    }
+
+    fn drawn(words: &str, table: &Table) -> String {
+        let words = ["patronictl", "query"].into_iter().chain(words.split_whitespace());
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+            panic!("no query")
+        };
+        shown(&task, table)
+    }
+
+    /// Spec: CL-15.
+    #[test]
+    fn values_are_shown_as_patronis_driver_reads_them() {
+        let names = ["leads", "lag", "load", "settings", "at", "none"].map(String::from).to_vec();
+        let types = vec![Type::BOOL, Type::INT8, Type::FLOAT8, Type::JSONB, Type::TEXT, Type::TEXT];
+        let cells = ["t", "7", "1", "{\"a\": true}", "0/1"].map(|cell| Some(String::from(cell)));
+        let row = cells.into_iter().chain([None]).collect();
+        let table = Table { names, types, rows: vec![row] };
+        let header = "leads\tlag\tload\tsettings\tat\tnone";
+        let tsv = format!("{header}\nTrue\t7\t1.0\t{{'a': True}}\t0/1\tNone");
+        assert_eq!(drawn("", &table), tsv);
+        let json = r#"[{"leads": true, "lag": 7, "load": 1.0, "settings": {"a": true}, "at": "0/1", "none": null}]"#;
+        assert_eq!(drawn("--format json", &table), json);
+        let pretty = drawn("--format pretty", &table);
+        assert!(pretty.contains("| True  | 7   | 1.0  | {'a': True} | 0/1 | None |"), "{pretty}");
+        let unknown = Table { types: Vec::new(), ..table.clone() };
+        assert!(drawn("", &unknown).ends_with("\nt\t7\t1\t{\"a\": true}\t0/1\tNone"));
+        assert_eq!(drawn("", &Table { rows: Vec::new(), ..table }), header, "also without rows");
+    }
+
+    /// A template that leaves an option empty means the default, as with libpq.
+    #[test]
+    fn an_option_that_is_empty_is_not_given() {
+        let words = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];
+        let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
+            panic!("no query")
+        };
+        let login = Login::of(&task).expect("nothing is asked for");
+        assert!(!login.user.is_empty() && !login.database.is_empty());
+        let login = Login { sslmode: Some("verify-full".into()), ..login };
+        let to = login.at(&serde_json::json!({"host": "h", "port": 5432})).expect("an address");
+        assert!(to.options.contains(&("sslmode".into(), "verify-full".into())), "PGSSLMODE");
+    }
+
+    #[test]
+    fn columns_of_one_name_keep_their_values_in_a_table() {
+        let names = vec![String::from("?column?"); 2];
+        let rows = vec![["a", "b"].map(|cell| Some(String::from(cell))).to_vec()];
+        let table = Table { names, rows, ..Table::default() };
+        assert!(drawn("--format pretty", &table).contains("| a        | b        |"));
+    }
+}

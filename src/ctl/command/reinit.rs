@@ -1,0 +1,214 @@
+//! `reinit`: rebuilds replicas, and with `--wait` reports the outcome.
+use std::thread;
+use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::{Value, json};
+
+use super::restart::failed;
+use crate::ctl::args::Reinit;
+use crate::ctl::client::{ACTION_WAIT, Client, Response, Silence, parse};
+use crate::ctl::render::progress;
+use crate::ctl::render::table::{self, line};
+use crate::ctl::select::{self, Member};
+use crate::ctl::{Outcome, prompt};
+use surus_pure::problem::Problem;
+
+const POLL: Duration = Duration::from_millis(500);
+/// Limit for an accepted build to begin.
+const BEGIN_WAIT: Duration = Duration::from_secs(30);
+
+pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
+    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    select::print(&scope, &body);
+    let names = match task.members.is_empty() {
+        false => task.members.clone(),
+        true if task.force => return Err("Name the members to reinitialize".into()),
+        true => {
+            let all = select::names(&select::all(&body));
+            vec![prompt::ask(
+                &format!("Which member do you want to reinitialize [{all}]?"),
+                Some(""),
+            )?]
+        }
+    };
+    let list = select::choose(&scope, &body, &names, None)?;
+    if task.cancel {
+        return list.iter().try_for_each(|member| cancel(client, member));
+    }
+    if !task.force {
+        let names = select::names(&list);
+        let question = format!("Are you sure you want to reinitialize members {names}?");
+        prompt::agree(&question, "Aborted reinitialize")?;
+    }
+    let mut started = Vec::new();
+    for member in &list {
+        let before = build_of(client, member).ok();
+        if start(client, member, task)? {
+            started.push((member, before));
+        }
+    }
+    if !task.wait {
+        return Ok(());
+    }
+    if !started.is_empty() {
+        let names: Vec<&str> = started.iter().map(|(member, _)| member.name.as_str()).collect();
+        line(&format!("Waiting for reinitialize to complete on: {}", names.join(", ")));
+    }
+    let mut all_good = started.len() == list.len();
+    for (member, before) in started {
+        all_good &= wait(client, member, before)?;
+    }
+    if all_good { Ok(()) } else { Err("Not every member was reinitialized".into()) }
+}
+
+fn cancel(client: &Client, member: &Member) -> Outcome {
+    match client.call("DELETE", &member.base, "/reinitialize", None, ACTION_WAIT) {
+        Ok(Response { code: 200, .. }) => {
+            line(&format!("Success: reinitialize cancelled for member {}", member.name));
+            Ok(())
+        }
+        other => Err(failed("cancel reinitialize", &member.name, other).into()),
+    }
+}
+
+/// Body of the request; options that were not given are left to the member's configuration.
+fn request(task: &Reinit, force: bool) -> Value {
+    let mut body = json!({"force": force, "from_leader": task.from_leader});
+    if let Some(method) = &task.method {
+        body["method"] = method.as_str().into();
+    }
+    if let Some(source) = &task.source {
+        body["source"] = source.as_str().into();
+    }
+    if task.keep_data {
+        body["keep_data"] = true.into();
+    }
+    body
+}
+
+fn start(client: &Client, member: &Member, task: &Reinit) -> Outcome<bool> {
+    let mut force = task.force;
+    loop {
+        let body = request(task, force);
+        let answer = client.call("POST", &member.base, "/reinitialize", Some(&body), ACTION_WAIT);
+        match answer {
+            Ok(Response { code: 200, .. }) => {
+                line(&format!("Success: reinitialize for member {}", member.name));
+                return Ok(true);
+            }
+            Ok(Response { code: 503, ref body, .. })
+                if body.contains("already in progress") && !force =>
+            {
+                line(&failed("reinitialize", &member.name, answer.clone()));
+                if !prompt::yes("Do you want to cancel it and reinitialize anyway?")? {
+                    return Ok(false);
+                }
+                force = true;
+            }
+            other => {
+                line(&failed("reinitialize", &member.name, other));
+                return Ok(false);
+            }
+        }
+    }
+}
+
+fn build_of(client: &Client, member: &Member) -> Result<Value, Problem> {
+    client.get(&member.base, "/replica-build").and_then(parse)
+}
+
+/// Stage of a build, judged by the machine that runs it and by PostgreSQL's state.
+#[derive(Debug, PartialEq, Eq)]
+enum Stage {
+    NotBegun,
+    Going,
+    Done,
+    Failed(String),
+}
+
+/// Number and time of the last transition: another run starts at 1 again, but later.
+fn last_transition(build: &Value) -> Option<(u64, u64)> {
+    let last = build["machine"]["transitions"].as_array()?.last()?;
+    Some((last["seq"].as_u64()?, last["at"].as_u64().unwrap_or_default()))
+}
+
+/// Judges the stage of a build; `begun`: an earlier poll has seen it run.
+fn stage(build: &Value, before: Option<&Value>, begun: bool) -> Stage {
+    let state = build["state"].as_str().unwrap_or_default();
+    let machine = build["machine"]["state"].as_str().unwrap_or_default();
+    let moved = last_transition(build) != before.and_then(last_transition);
+    let going = !build["build"].is_null() || state == "creating replica";
+    if !(begun || moved || going) {
+        return Stage::NotBegun;
+    }
+    if moved && machine == "cancelled" {
+        return Stage::Failed("it was cancelled".to_owned());
+    }
+    if let Some(problem) = progress::why_it_waits(&build["build"]).filter(|_| moved) {
+        let again = build["build"]["next_attempt_s"].as_u64().unwrap_or_default();
+        return Stage::Failed(format!(
+            "{problem}; the member tries again in {again} s, until `reinit --cancel`"
+        ));
+    }
+    if !going && state == "running" {
+        return Stage::Done;
+    }
+    Stage::Going
+}
+
+/// Waits for the end of one build; true when PostgreSQL runs again.
+fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool> {
+    let bar = ProgressBar::new(0);
+    bar.set_prefix(member.name.clone());
+    let asked = Instant::now();
+    let mut begun = false;
+    let mut silence = Silence::default();
+    loop {
+        let build = silence.tolerate(build_of(client, member));
+        if let Some(build) = build.inspect_err(|_| bar.finish_and_clear())? {
+            show(&bar, &build["build"]);
+            let stage = stage(&build, before.as_ref(), begun);
+            begun |= stage == Stage::Going;
+            if let Some(good) = ended(member, &stage, asked) {
+                bar.finish_and_clear();
+                return Ok(good);
+            }
+        }
+        thread::sleep(POLL);
+    }
+}
+
+fn ended(member: &Member, stage: &Stage, asked: Instant) -> Option<bool> {
+    let name = &member.name;
+    let (text, good) = match stage {
+        Stage::Going => return None,
+        Stage::NotBegun if asked.elapsed() < BEGIN_WAIT => return None,
+        Stage::NotBegun => {
+            (table::failed(format_args!("reinitialize for member {name} did not begin")), false)
+        }
+        Stage::Done => (format!("Reinitialize is completed on: {name}"), true),
+        Stage::Failed(cause) => {
+            (table::failed(format_args!("reinitialize for member {name}: {cause}")), false)
+        }
+    };
+    line(&text);
+    Some(good)
+}
+
+/// Shows a bar once the total size is known, before that only text.
+fn show(bar: &ProgressBar, build: &Value) {
+    let number = |key: &str| build[key].as_u64().unwrap_or_default();
+    let known = number("bytes_total") > 0;
+    let template = if known { "{prefix}: [{bar:30}] {msg}" } else { "{prefix}: {spinner} {msg}" };
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style.progress_chars("=> "));
+    }
+    bar.set_length(number("bytes_total"));
+    bar.set_position(number("bytes_done"));
+    let waiting = build.is_null();
+    bar.set_message(if waiting { "waiting".to_owned() } else { progress::line(build) });
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,93 @@
+use clap::Parser;
+
+use super::*;
+use crate::ctl::args::{Arguments, Task};
+use crate::ctl::testing;
+
+fn build(state: &str, machine: &str, seq: u64, build: Value) -> Value {
+    json!({"state": state, "build": build,
+        "machine": {"state": machine, "transitions": [{"seq": seq, "cause": "disk full"}]}})
+}
+
+/// An option that is not given is left to the member's own configuration.
+#[test]
+fn a_reinitialize_is_sent_with_what_was_said() {
+    let sent = |words: &str| {
+        let words = format!("ctl reinit c a {words}");
+        let task = Arguments::try_parse_from(words.split_whitespace()).expect("good words").task;
+        let Task::Reinit(reinit) = task else { panic!("{words}") };
+        request(&reinit, reinit.force)
+    };
+    assert_eq!(sent(""), json!({"force": false, "from_leader": false}));
+    let all = json!({"force": true, "from_leader": false, "method": "m", "source": "b", "keep_data": true});
+    assert_eq!(sent("--force --method m --source b --keep-data"), all);
+}
+
+#[test]
+fn running_before_the_build_began_is_not_its_end() {
+    let before = build("running", "streaming", 7, Value::Null);
+    assert_eq!(stage(&before, Some(&before), false), Stage::NotBegun);
+    let copying = build("creating replica", "copying", 9, json!({"phase": "copying"}));
+    assert_eq!(stage(&copying, Some(&before), false), Stage::Going);
+    let starting = build("starting", "watching", 12, Value::Null);
+    assert_eq!(stage(&starting, Some(&before), true), Stage::Going);
+    let done = build("running", "streaming", 14, Value::Null);
+    assert_eq!(stage(&done, Some(&before), true), Stage::Done);
+}
+
+/// Spec: RI-5.
+#[test]
+fn a_failed_build_says_why() {
+    let before = build("running", "streaming", 7, Value::Null);
+    let phase = json!({"phase": "backing off", "problem": "disk full", "next_attempt_s": 5});
+    let failed = build("creating replica", "backing_off", 9, phase);
+    let Stage::Failed(why) = stage(&failed, Some(&before), true) else { panic!("it failed") };
+    assert!(why.starts_with("disk full; the member tries again in 5 s"), "{why}");
+    let phase = json!({"phase": "waiting to start", "problem": "port in use", "next_attempt_s": 5});
+    let waits = build("stopped", "waiting_to_start", 9, phase);
+    let Stage::Failed(why) = stage(&waits, Some(&before), true) else { panic!("it failed") };
+    assert!(why.starts_with("port in use; the member tries again in 5 s"), "{why}");
+    let cancelled = build("stopped", "cancelled", 9, Value::Null);
+    let why = Stage::Failed("it was cancelled".into());
+    assert_eq!(stage(&cancelled, Some(&before), true), why);
+    // What failed before is not this one's failure.
+    assert_eq!(stage(&failed, Some(&failed), false), Stage::Going);
+}
+
+#[test]
+fn another_run_that_ends_at_the_same_number_is_another() {
+    let at = |at: u64| {
+        let mut one = build("running", "streaming", 8, Value::Null);
+        one["machine"]["transitions"][0]["at"] = at.into();
+        one
+    };
+    assert_eq!(stage(&at(2000), Some(&at(1000)), false), Stage::Done);
+}
+
+#[test]
+fn one_failure_among_several_members_is_one() {
+    let mut looks = 0;
+    let client = testing::client(move |asked| {
+        if !asked.starts_with("GET /replica-build ") {
+            let at = asked.lines().find_map(|line| line.split_once("ost: "));
+            let row = |name: &str| json!({"name": name, "api_url": at.map(|(_, at)| at)});
+            return Some(json!([row("a"), row("b")]));
+        }
+        looks += 1;
+        // The first two are before the orders.
+        let machine = if looks == 3 { "cancelled" } else { "streaming" };
+        Some(build("running", machine, looks, Value::Null))
+    });
+    let task = Reinit {
+        cluster: None,
+        members: vec!["a".into(), "b".into()],
+        force: true,
+        from_leader: false,
+        method: None,
+        source: None,
+        keep_data: false,
+        cancel: false,
+        wait: true,
+    };
+    assert_eq!(reinit(&client, &task), Err("Not every member was reinitialized".into()));
+}

@@ -1,0 +1,120 @@
+//! `remove`: the end of a cluster's state, one node at a time.
+//!
+//! Patroni deletes the keys of a running cluster, whose members write them again. Here every daemon is stopped first,
+//! and then this works on the state directory of the node it runs on.
+use serde_json::{Value, json};
+
+use super::list;
+use crate::ctl::args::Remove;
+use crate::ctl::client::{Client, configured_doors};
+use crate::ctl::render::row::Layout;
+use crate::ctl::render::table::line;
+use crate::ctl::{Outcome, Stop, prompt};
+use surus_host::storage::{decommission, offline_dump};
+use surus_pure::config::Config;
+
+const AWARE: &str = "Yes I am aware";
+
+pub fn remove(client: &Client, task: &Remove) -> Outcome {
+    let config =
+        client.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
+    let config = config.ok_or(
+        "remove works on this node's part of the state: name the node's own configuration with -c",
+    )?;
+    let configured = configured_doors(config);
+    if let Some(target) = client.doors().iter().find(|door| !configured.contains(door)) {
+        return Err(format!(
+            "remove acts only on this node's state directory, not on the cluster at {target}; \
+             omit -d and unset DCS_URL"
+        )
+        .into());
+    }
+    // Every known member must be checked, not only the one that `-d` names.
+    let client = &Client::of(config.clone());
+    let scope = task.cluster.as_deref().unwrap_or(&config.scope);
+    if scope != config.scope {
+        return Err(format!("{scope} is not this node's cluster, which is {}", config.scope).into());
+    }
+    let layout = Layout { format: task.format, ..Layout::default() };
+    let running = client.cluster().ok();
+    line(&list::text(scope, &running.unwrap_or_else(|| stopped(config)), layout));
+    if let Some(door) = client.listening().next() {
+        let text = format!(
+            "Cluster {scope} runs: {door} answers. Stop Surus on every node first; PostgreSQL goes on if you `pause` before"
+        );
+        return Err(text.into());
+    }
+    if !decommission::is_there(&config.raft.data_dir)? {
+        let place = config.raft.data_dir.display();
+        line(&format!("Nothing to remove: {place} holds no state of cluster {scope}"));
+        return Ok(());
+    }
+    is_meant(scope, |question| prompt::ask(question, None))?;
+    let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
+    let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
+    line(&format!(
+        "This node's state of cluster {scope} now lies in {}. The same is to be done on every other node.",
+        aside.display()
+    ));
+    Ok(())
+}
+
+/// Patroni's questions. Its third, for the leader's name, is about a cluster that runs.
+fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcome {
+    if ask("Please confirm the cluster name to remove")? != scope {
+        return Err("Cluster names specified do not match".into());
+    }
+    let question = format!(
+        "You are about to remove all information in DCS for {scope}, please type: \"{AWARE}\""
+    );
+    if ask(&question)? != AWARE {
+        return Err(Stop::Error(format!("You did not exactly type \"{AWARE}\"")));
+    }
+    Ok(())
+}
+
+/// The members that the stopped daemon's state remembers, as `/cluster` has them.
+fn stopped(config: &Config) -> Value {
+    let cluster = offline_dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
+    let members = cluster["members"].as_object().into_iter().flatten().map(|(_, member)| {
+        let url = member["conn_url"].as_str().unwrap_or_default();
+        let at =
+            url.split("://").last().and_then(|rest| rest.split('/').next()).unwrap_or_default();
+        json!({"name": member["name"], "host": at, "state": "stopped"})
+    });
+    let known = &cluster["initialize"]["Done"]["system_identifier"];
+    json!({"members": members.collect::<Vec<_>>(), "surus": {"initialize": known}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Spec: CL-4.
+    #[test]
+    fn patronis_questions_are_asked_and_answered_exactly() {
+        let outcome = |answers: &[&str]| {
+            let mut answers = answers.iter();
+            let mut asked = Vec::new();
+            let ended = is_meant("batman", |question| {
+                asked.push(question.to_owned());
+                answers.next().map(|answer| (*answer).to_owned()).ok_or(Stop::Aborted)
+            });
+            (ended, asked)
+        };
+        let (ended, asked) = outcome(&["batman", "Yes I am aware"]);
+        assert_eq!(ended, Ok(()));
+        assert_eq!(
+            asked,
+            [
+                "Please confirm the cluster name to remove",
+                "You are about to remove all information in DCS for batman, please type: \"Yes I am aware\"",
+            ]
+        );
+        let error = |text: &str| Err(Stop::Error(text.into()));
+        assert_eq!(outcome(&["robin"]).0, error("Cluster names specified do not match"));
+        let careless = error("You did not exactly type \"Yes I am aware\"");
+        assert_eq!(outcome(&["batman", "yes i am aware"]).0, careless);
+        assert_eq!(outcome(&["batman"]).0, Err(Stop::Aborted));
+    }
+}

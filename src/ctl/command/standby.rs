@@ -1,0 +1,261 @@
+//! `promote-cluster` and `demote-cluster`: two sites exchange their roles.
+//!
+//! Both wait for the outcome up to a limit; then they report the condition that the cluster waits
+//! for, and the order stands.
+use std::thread;
+use std::time::{Duration, Instant};
+
+use jiff::Zoned;
+use serde_json::{Value, json};
+
+use crate::ctl::args::{DemoteCluster, PromoteCluster};
+use crate::ctl::client::{Client, Response};
+use crate::ctl::render::table::line;
+use crate::ctl::select::{self, Member};
+use crate::ctl::{Outcome, Stop, prompt};
+use surus_pure::flow::node::State;
+use surus_pure::patroni::format::units;
+
+const POLL: Duration = Duration::from_millis(500);
+
+pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
+    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    let wait = duration(&task.timeout)?;
+    let now = leader(&body, "promotion")?;
+    let waits = !body["surus"]["standby"].is_null();
+    if now.row["role"] != "standby_leader" && !waits {
+        return Err("Cluster is already in the required state".into());
+    }
+    line("Current cluster topology");
+    select::print(&scope, &body);
+    if !task.force {
+        if task.even_if_remote_writes {
+            line("Both clusters will accept writes if the remote still does.");
+        }
+        let question = format!("Are you sure you want to promote {scope} cluster?");
+        prompt::agree(&question, "Aborted cluster promotion")?;
+    }
+    let terms = json!({"token": task.token, "even_if_remote_writes": task.even_if_remote_writes});
+    accepted(client.change("POST", "/promote-cluster", Some(&terms))?)?;
+    follow(client, &scope, wait, "promoted", |body| {
+        let new = leader(body, "promotion").ok()?;
+        let done = new.row["role"] == "leader" && new.row["state"] == "running";
+        done.then(|| successfully("promoted"))
+    })
+}
+
+pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
+    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    let wait = duration(&task.timeout)?;
+    if task.host.is_none() && task.port.is_none() && task.restore_command.is_none() {
+        return Err("At least --host, --port or --restore-command should be specified".into());
+    }
+    let old = leader(&body, "demotion")?;
+    if old.row["role"] == "standby_leader" {
+        return Err("Cluster is already in the required state".into());
+    }
+    line("Current cluster topology");
+    select::print(&scope, &body);
+    if !task.force {
+        let question = format!("Are you sure you want to demote {scope} cluster?");
+        prompt::agree(&question, "Aborted cluster demotion")?;
+    }
+    let mut section = json!({});
+    for (key, value) in [
+        ("host", task.host.as_deref().map(Value::from)),
+        ("port", task.port.map(Value::from)),
+        ("restore_command", task.restore_command.as_deref().map(Value::from)),
+        ("primary_slot_name", task.primary_slot_name.as_deref().map(Value::from)),
+    ] {
+        if let Some(value) = value {
+            section[key] = value;
+        }
+    }
+    let change = json!({"standby_cluster": section});
+    accepted(client.change("PATCH", "/config", Some(&change))?)?;
+    follow(client, &scope, wait, "demoted", |body| {
+        let new = leader(body, "demotion").ok()?;
+        let serves = |member: &Member| {
+            let state = member.row["state"].as_str().unwrap_or_default();
+            matches!(state, "running" | "streaming" | "in archive recovery")
+        };
+        let all = select::all(body);
+        let old_serves = all.iter().any(|member| member.name == old.name && serves(member));
+        let follows =
+            body["surus"]["members"][&new.name]["node_state"] == State::StandbyLeading.name();
+        let done = new.row["role"] == "standby_leader" && follows && serves(&new) && old_serves;
+        done.then(|| told(&body["surus"]["standby"]["handover_token"]))
+    })
+}
+
+/// Parses a duration: `90`, `90s` or `2min`.
+fn duration(text: &str) -> Outcome<Duration> {
+    let ms = units::milliseconds(text).and_then(|ms| u64::try_from(ms).ok());
+    let ms = ms.ok_or_else(|| format!("--timeout {text} is not a time such as 60 or 2min"))?;
+    Ok(Duration::from_millis(ms))
+}
+
+/// Patroni's last line: `2026-11-22 10:00:00 cluster is successfully promoted`.
+fn successfully(what: &str) -> String {
+    format!("{} cluster is successfully {what}", Zoned::now().strftime("%Y-%m-%d %H:%M:%S"))
+}
+
+/// Message after a demotion, with the token for the other site.
+fn told(token: &Value) -> String {
+    let done = successfully("demoted");
+    match token.as_str() {
+        Some(token) => format!(
+            "{done}\nHandover token: {token}\nThe other site takes over with: promote-cluster --token {token}"
+        ),
+        None => format!(
+            "{done}, but did not stop cleanly: there is no handover token. Compare the positions before the other site \
+             is promoted"
+        ),
+    }
+}
+
+/// The leader; `change` is what cannot be done without one.
+fn leader(body: &Value, change: &str) -> Outcome<Member> {
+    let all = select::all(body);
+    let found = all.into_iter().find(select::leads);
+    found.ok_or_else(|| format!("Cluster has no leader, {change} is not possible").into())
+}
+
+fn accepted(answer: Response) -> Outcome {
+    match answer.code {
+        200 | 202 => Ok(()),
+        code => {
+            let text = answer.body.trim();
+            Err(Stop::Error(format!("the cluster refused: {code}, {text}")))
+        }
+    }
+}
+
+fn follow(
+    client: &Client,
+    scope: &str,
+    wait: Duration,
+    what: &str,
+    done: impl Fn(&Value) -> Option<String>,
+) -> Outcome {
+    let begun = Instant::now();
+    let mut said = String::new();
+    loop {
+        let body = client.cluster();
+        if let Ok(body) = &body {
+            if let Some(text) = done(body) {
+                select::print(scope, body);
+                line(&text);
+                return Ok(());
+            }
+            let waits = waits_for(body);
+            if waits != said {
+                line(&format!("Waiting: {waits}"));
+                said = waits;
+            }
+        }
+        if begun.elapsed() >= wait {
+            let why = if said.is_empty() { "no member answers" } else { &said };
+            return Err(Stop::Error(format!(
+                "the cluster was not {what} within {} s: {why}; the order stands",
+                wait.as_secs()
+            )));
+        }
+        thread::sleep(POLL);
+    }
+}
+
+/// The condition that the cluster reports, else role and state of each member.
+fn waits_for(body: &Value) -> String {
+    let own = &body["surus"]["standby"];
+    if let Some(why) = own["promotion_waits_for"].as_str() {
+        return why.to_owned();
+    }
+    let all = select::all(body);
+    let states = all.iter().map(|member| {
+        let text = |key: &str| member.row[key].as_str().unwrap_or("?").to_owned();
+        format!("{} is {} ({})", member.name, text("role"), text("state"))
+    });
+    states.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use clap::Parser;
+
+    use super::*;
+    use crate::ctl::args::{Arguments, Task};
+    use crate::ctl::testing;
+
+    /// The body of the order that this command sends to a cluster whose leader has this role.
+    fn sent(words: &str, role: &'static str) -> Value {
+        let words = format!("ctl {words} --force --timeout 0");
+        let read = Arguments::try_parse_from(words.split_whitespace()).expect("good words");
+        let (note, noted) = mpsc::channel();
+        let client = testing::client(move |asked| {
+            note.send(asked.to_owned()).ok();
+            Some(json!([{"name": "a", "role": role, "state": "running"}]))
+        });
+        let ended = match &read.task {
+            Task::PromoteCluster(task) => promote(&client, task),
+            Task::DemoteCluster(task) => demote(&client, task),
+            other => panic!("{other:?}"),
+        };
+        assert!(ended.is_err(), "its leader keeps that role");
+        let order = noted.try_iter().find(|asked| !asked.starts_with("GET "));
+        let order = order.expect("it orders something");
+        let (_, body) = order.split_once("\r\n\r\n").expect("a head");
+        serde_json::from_str(body).expect("JSON")
+    }
+
+    /// Both sites would accept writes, or the remote would remove WAL that this one needs.
+    #[test]
+    fn an_exchange_of_sites_is_ordered_as_it_was_said() {
+        let promoted = |words: &str| sent(&format!("promote-cluster {words}"), "standby_leader");
+        assert_eq!(promoted(""), json!({"token": null, "even_if_remote_writes": false}));
+        let insists = json!({"token": "t", "even_if_remote_writes": true});
+        assert_eq!(promoted("--token t --even-if-remote-writes"), insists);
+        let words = "demote-cluster --host h --port 1 --restore-command get --primary-slot-name s";
+        let section =
+            json!({"host": "h", "port": 1, "restore_command": "get", "primary_slot_name": "s"});
+        assert_eq!(sent(words, "leader"), json!({ "standby_cluster": section }));
+    }
+
+    /// Spec: EX-97.
+    #[test]
+    fn without_a_leader_there_is_nothing_to_promote_or_demote() {
+        let row = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running"});
+        let body = json!({"scope": "e", "members": [row("a", "replica"), row("b", "replica")]});
+        let refused = Err("Cluster has no leader, demotion is not possible".into());
+        assert_eq!(leader(&body, "demotion").map(|member| member.name), refused);
+        let body = json!({"scope": "e", "members": [row("a", "replica"), row("b", "leader")]});
+        assert_eq!(leader(&body, "demotion").map(|member| member.name), Ok("b".into()));
+        assert_eq!(duration("2min"), Ok(Duration::from_secs(120)));
+        assert!(duration("soon").is_err());
+    }
+
+    /// A script that goes on with writes before would fail.
+    #[test]
+    fn a_site_is_promoted_once_its_leader_runs() {
+        let promoted = |state: &'static str| {
+            let mut is_ordered = false;
+            let client = testing::client(move |asked| {
+                is_ordered |= asked.starts_with("POST /promote-cluster ");
+                let role = if is_ordered { "leader" } else { "standby_leader" };
+                Some(json!([{"name": "a", "role": role, "state": state}]))
+            });
+            let order = PromoteCluster {
+                cluster: None,
+                token: None,
+                even_if_remote_writes: false,
+                timeout: "0".into(),
+                force: true,
+            };
+            promote(&client, &order)
+        };
+        assert_eq!(promoted("running"), Ok(()));
+        assert!(promoted("promoting").is_err());
+    }
+}

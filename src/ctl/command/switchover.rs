@@ -1,0 +1,341 @@
+//! `switchover` and `failover`.
+use serde_json::{Value, json};
+
+use super::list;
+use crate::ctl::args::{Failover, Switchover};
+use crate::ctl::client::{Client, Response};
+use crate::ctl::render::failover_steps::Steps;
+use crate::ctl::render::table::{self, line};
+use crate::ctl::schedule_time;
+use crate::ctl::select::{self, Member};
+use crate::ctl::{Outcome, prompt};
+use surus_pure::config::{SynchronousMode, Tags};
+
+/// The request that both commands send.
+#[derive(Default)]
+struct SwitchRequest {
+    action: &'static str,
+    leader: Option<String>,
+    candidate: Option<String>,
+    scheduled_at: Option<String>,
+    /// Another one that is scheduled may go.
+    replace: bool,
+    /// Also where consumers of logical slots are cut off by it.
+    force: bool,
+    /// The leader that the operator says is down.
+    leader_is_down: Option<String>,
+}
+
+pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
+    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    line("Current cluster topology");
+    select::print(&scope, &body);
+    let all = select::all(&body);
+    let leader = all.iter().find(|member| select::leads(member));
+    let leader = leader.ok_or("This cluster has no leader")?;
+    let title = if leader.row["role"] == "standby_leader" { "Standby Leader" } else { "Primary" };
+    let named = match &task.leader {
+        Some(named) => named.clone(),
+        None if task.force => leader.name.clone(),
+        None => prompt::ask(title, Some(&leader.name))?,
+    };
+    if named != leader.name {
+        return Err(format!("Member {named} is not the leader of cluster {scope}").into());
+    }
+    let candidate = candidate(&scope, &all, Some(leader), &task.candidate, task.force)?;
+    let at = schedule_time::given_or_asked(task.scheduled.as_deref(), "switchover", task.force)?;
+    if at.is_some() && body["pause"] == true {
+        return Err("Can't schedule switchover in the paused state".into());
+    }
+    let mut force = task.force;
+    if !task.force {
+        // No question of its own: scripts answer those of patronictl, one by one.
+        if let Some(lost) = cut_off(&body, &all, candidate.as_deref()).filter(|_| at.is_none()) {
+            line(&lost);
+            force = true;
+        }
+        let question = match &at {
+            None => format!(
+                "Are you sure you want to switchover cluster {scope}, demoting current leader {named}?"
+            ),
+            Some(at) => format!(
+                "Are you sure you want to schedule switchover of cluster {scope} at {at}, \
+                 demoting current leader {named}?"
+            ),
+        };
+        let declined =
+            if at.is_some() { "Aborting scheduled switchover" } else { "Aborting switchover" };
+        prompt::agree(&question, declined)?;
+    }
+    let replace = at.is_some() && (task.force || may_replace(&body["scheduled_switchover"])?);
+    let request = SwitchRequest {
+        action: "switchover",
+        leader: Some(named),
+        candidate,
+        scheduled_at: at,
+        replace,
+        force,
+        ..SwitchRequest::default()
+    };
+    carry_out(client, &scope, &request)
+}
+
+/// The number of consumers of logical slots that would have to begin anew at this candidate, or at the best one where
+/// none is named, in a sentence; `None`: there are none.
+fn cut_off(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
+    let may_lead = |member: &&Member| {
+        let is_meant = candidate.is_none_or(|name| name == member.name);
+        // One that is down has no position, and tells of no slots.
+        let is_there = member.row["lag"].is_u64() && !select::leads(member);
+        is_meant && is_there && !Tags::from(&member.row["tags"]).nofailover()
+    };
+    let lacks = |member: &Member| {
+        let told = &body["surus"]["members"][&member.name]["logical_slots_not_ready"];
+        told.as_u64().unwrap_or_default()
+    };
+    let slots = all.iter().filter(may_lead).map(lacks).min().filter(|slots| *slots > 0)?;
+    let next = candidate.unwrap_or("the next leader");
+    Some(format!("Consumers of {slots} logical slots would have to begin anew at {next}"))
+}
+
+/// Asks whether the one that is scheduled may go; false where there is none.
+fn may_replace(standing: &Value) -> Outcome<bool> {
+    let Some(at) = standing["at"].as_str() else { return Ok(false) };
+    let question = format!("A switchover is scheduled at {at} already. Do you want to replace it?");
+    prompt::agree(&question, "Aborting scheduled switchover").map(|()| true)
+}
+
+pub fn failover(client: &Client, task: &Failover) -> Outcome {
+    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    line("Current cluster topology");
+    select::print(&scope, &body);
+    let all = select::all(&body);
+    let leader = all.iter().find(|member| select::leads(member));
+    let candidate = candidate(&scope, &all, leader, &task.candidate, task.force)?;
+    let candidate = candidate.ok_or("Failover could be performed only to a specific candidate")?;
+    if !task.force {
+        if is_asynchronous(client, &all, &candidate) {
+            let question =
+                format!("Are you sure you want to failover to the asynchronous node {candidate}?");
+            prompt::agree(&question, "Aborting failover")?;
+        }
+        // A leader that runs sends the rest before it stops.
+        let leader = leader.filter(|_| task.leader_is_down.is_none());
+        if let Some(loss) = loss(&all, &candidate).filter(|_| leader.is_none()) {
+            line(&loss);
+        }
+        let demoting = leader.map(|leader| format!(", demoting current leader {}", leader.name));
+        let demoting = demoting.unwrap_or_default();
+        let question = format!("Are you sure you want to failover cluster {scope}{demoting}?");
+        prompt::agree(&question, "Aborting failover")?;
+    }
+    let request = SwitchRequest {
+        action: "failover",
+        candidate: Some(candidate),
+        leader_is_down: task.leader_is_down.clone(),
+        ..SwitchRequest::default()
+    };
+    carry_out(client, &scope, &request)
+}
+
+/// What a failover to this member costs; `None`: nothing.
+fn loss(all: &[Member], candidate: &str) -> Option<String> {
+    let row = &all.iter().find(|member| member.name == candidate)?.row;
+    match row["lag"].as_u64() {
+        Some(0) => None,
+        Some(bytes) => Some(format!(
+            "{candidate} lacks the last {bytes} bytes of the leader's WAL: what was committed there will be lost"
+        )),
+        None => Some(format!("It is not known what {candidate} lacks of the leader's WAL")),
+    }
+}
+
+/// True when synchronous mode is on and commits do not wait for this member.
+fn is_asynchronous(client: &Client, all: &[Member], candidate: &str) -> bool {
+    let config = client.any("/config").ok().and_then(|r| serde_json::from_str(&r.body).ok());
+    lacks_commits(&config.unwrap_or_default(), all, candidate)
+}
+
+fn lacks_commits(config: &Value, all: &[Member], candidate: &str) -> bool {
+    let synchronous = SynchronousMode::parse(&config["synchronous_mode"]);
+    let synchronous = synchronous.is_some_and(|mode| mode != SynchronousMode::Off);
+    let role = all.iter().find(|member| member.name == candidate).map(|m| m.row["role"].clone());
+    let listed = role.is_some_and(|role| role == "sync_standby" || role == "quorum_standby");
+    synchronous && !listed
+}
+
+/// The candidate that was named or asked for; `None` leaves the choice to the cluster.
+fn candidate(
+    scope: &str,
+    all: &[Member],
+    leader: Option<&Member>,
+    given: &Option<String>,
+    force: bool,
+) -> Outcome<Option<String>> {
+    let is_leader = |name: &str| leader.is_some_and(|leader| leader.name == name);
+    let eligible: Vec<&str> = all
+        .iter()
+        .filter(|member| !is_leader(&member.name) && !Tags::from(&member.row["tags"]).nofailover())
+        .map(|member| member.name.as_str())
+        .collect();
+    if eligible.is_empty() {
+        return Err("No candidates found to switchover to".into());
+    }
+    let named = match given {
+        Some(named) => named.clone(),
+        None if force => String::new(),
+        None => {
+            let names: Vec<_> = eligible.iter().map(|name| format!("'{name}'")).collect();
+            prompt::ask(&format!("Candidate [{}]", names.join(", ")), Some(""))?
+        }
+    };
+    if named.is_empty() {
+        return Ok(None);
+    }
+    if is_leader(&named) {
+        return Err(format!("Member {named} is already the leader of cluster {scope}").into());
+    }
+    if !eligible.contains(&named.as_str()) {
+        let text =
+            format!("Member {named} does not exist in cluster {scope} or is tagged as nofailover");
+        return Err(text.into());
+    }
+    Ok(Some(named))
+}
+
+fn carry_out(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
+    let mut body = json!({});
+    for (key, value) in [
+        ("leader", &request.leader),
+        ("candidate", &request.candidate),
+        ("scheduled_at", &request.scheduled_at),
+        ("leader_is_down", &request.leader_is_down),
+    ] {
+        if let Some(value) = value {
+            body[key] = value.as_str().into();
+        }
+    }
+    for (key, is_set) in [("replace", request.replace), ("force", request.force)] {
+        if is_set {
+            body[key] = true.into();
+        }
+    }
+    let steps = Steps::show(client);
+    let answer = client.change("POST", &format!("/{}", request.action), Some(&body));
+    drop(steps);
+    let answer = answer?;
+    line(&told(request.action, &answer));
+    if let Some(hint) = next_step(&answer) {
+        // Scripts take the last line of the output for the reason.
+        eprintln!("{hint}");
+    }
+    // As with patronictl the reason comes last where it was refused.
+    if matches!(answer.code, 200 | 202)
+        && let Ok(body) = client.cluster()
+    {
+        select::print(scope, &body);
+    }
+    Ok(())
+}
+
+fn told(action: &str, answer: &Response) -> String {
+    let text = answer.body.trim();
+    match answer.code {
+        200 | 202 => format!("{} {text}", list::now()),
+        503 if text.contains("status unknown") => {
+            format!("{} result unknown, details: {}, {text}", titled(action), answer.code)
+        }
+        code => {
+            table::note_failure();
+            format!("{} failed, details: {code}, {text}", titled(action))
+        }
+    }
+}
+
+/// The place of the reason, where Patroni's sentence has none.
+fn next_step(answer: &Response) -> Option<&'static str> {
+    let text = answer.body.trim();
+    if text.ends_with("no good candidates have been found") {
+        return Some("`surus ctl doctor` says what is wrong with the members");
+    }
+    let is_given_up = answer.code == 503 && text.ends_with("over failed");
+    is_given_up.then_some(
+        "The old leader leads on, and its log says how far this came; `surus ctl doctor` says what is wrong with the \
+         members",
+    )
+}
+
+fn titled(action: &str) -> &'static str {
+    if action == "failover" { "Failover" } else { "Switchover" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Spec: SW-7.
+    #[test]
+    fn an_asynchronous_candidate_is_asked_about_in_every_spelling() {
+        let body = json!({"members": [{"name": "b", "role": "sync_standby"}, {"name": "c", "role": "replica"}]});
+        let all = select::all(&body);
+        let asked =
+            |mode: Value, name: &str| lacks_commits(&json!({"synchronous_mode": mode}), &all, name);
+        for on in [json!(true), json!("true"), json!("yes"), json!(1), json!("Quorum")] {
+            assert!(asked(on.clone(), "c") && !asked(on.clone(), "b"), "{on}");
+        }
+        assert!(!asked(json!("off"), "c") && !asked(Value::Null, "c"));
+    }
+
+    /// Spec: SL-47.
+    #[test]
+    fn consumers_that_a_switchover_cuts_off_are_counted() {
+        let row =
+            |name: &str, role: &str, lag: Value| json!({"name": name, "role": role, "lag": lag});
+        let rows = [
+            row("a", "leader", Value::Null),
+            row("b", "replica", json!(0)),
+            row("c", "replica", json!(7)),
+            row("down", "replica", json!("unknown")),
+        ];
+        let told = |b: u64, c: u64, candidate: Option<&str>| {
+            let slots = |number: u64| json!({ "logical_slots_not_ready": number });
+            let own = json!({"members": {"a": {}, "b": slots(b), "c": slots(c)}});
+            let body = json!({"members": rows, "surus": own});
+            cut_off(&body, &select::all(&body), candidate)
+        };
+        assert!(told(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slots")));
+        assert_eq!((told(2, 0, Some("c")), told(2, 0, None)), (None, None), "c has them all");
+        assert!(told(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
+    }
+
+    /// Under `--strict` the command ends with 1 by that.
+    #[test]
+    fn a_change_of_leader_that_was_refused_is_a_failure() {
+        let answer = |code| Response { code, body: String::from("why"), etag: None };
+        assert!(told("switchover", &answer(200)).ends_with(" why"));
+        assert_eq!(told("failover", &answer(412)), "Failover failed, details: 412, why");
+        assert!(table::has_failed());
+    }
+
+    #[test]
+    fn a_refusal_without_a_reason_names_the_place_of_one() {
+        let hint = |code, body: &str| {
+            next_step(&Response { code, body: body.into(), etag: None }).unwrap_or_default()
+        };
+        assert!(hint(503, "Switchover failed").starts_with("The old leader leads on"));
+        let refused = "switchover is not possible: no good candidates have been found";
+        assert!(hint(412, refused).starts_with("`surus ctl doctor`"));
+        assert_eq!([hint(412, "candidate lags 7 bytes"), hint(200, "Successfully")], ["", ""]);
+    }
+
+    /// Spec: SW-7.
+    #[test]
+    fn what_a_failover_costs_is_said_before_it() {
+        let body = json!({"members": [{"name": "b", "role": "replica", "lag": 0},
+            {"name": "c", "role": "replica", "lag": 4096}, {"name": "d", "role": "replica", "lag": "unknown"}]});
+        let all = select::all(&body);
+        assert_eq!(loss(&all, "b"), None);
+        assert!(loss(&all, "c").expect("a loss").contains("the last 4096 bytes"));
+        assert!(loss(&all, "d").expect("no figure").contains("not known"));
+    }
+}

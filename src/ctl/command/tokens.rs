@@ -1,0 +1,111 @@
+//! `token`: what lets other nodes in (SEC-14).
+//!
+//! A token's secret is drawn here and sent to no member: the log gets the public half of a key that follows from it.
+use rustix::rand::{GetRandomFlags, getrandom};
+use serde_json::{Value, json};
+
+use crate::ctl::Outcome;
+use crate::ctl::args::{Format, JoinRole, NewToken, Token, TokenTask};
+use crate::ctl::client::{Client, parse};
+use crate::ctl::render::table::{self, Column, Row, line};
+use surus_host::peer::OwnKeys;
+use surus_pure::cluster::membership::tokens::TokenRole;
+use surus_pure::config::JoinToken;
+use surus_pure::patroni::auth::tokens::Issuers;
+use surus_pure::patroni::format::units;
+use surus_pure::problem::ResultExt;
+
+const COLUMNS: [Column; 5] = [
+    Column::left("Token"),
+    Column::left("Lets in"),
+    Column::right("Uses left"),
+    Column::left("Until"),
+    Column::left("Counts"),
+];
+
+pub fn token(client: &Client, task: &Token) -> Outcome {
+    match &task.task {
+        TokenTask::New(wanted) => {
+            let (token, issuers) = issue(client, wanted)?;
+            line(&token.text());
+            eprintln!(
+                "Write it as raft.token into the file of the node that joins, which needs no raft.password. It \
+                 counts until {}; `token revoke {}` takes it back.",
+                issuers.until, issuers.id
+            );
+            Ok(())
+        }
+        TokenTask::List(task) => list(client, task.format),
+        TokenTask::Revoke(order) => {
+            let answer = client.change("DELETE", &format!("/tokens/{}", order.id), None)?;
+            if answer.code != 200 {
+                return Err(answer.body.trim().into());
+            }
+            line(answer.body.trim());
+            Ok(())
+        }
+    }
+}
+
+/// A new token, with what the members say of it.
+pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)> {
+    let ttl_ms = units::milliseconds(&wanted.ttl).and_then(|ms| u64::try_from(ms).ok());
+    let ttl_ms = ttl_ms.filter(|ms| *ms >= 1000);
+    let ttl_ms = ttl_ms.ok_or("--ttl is a number of seconds, or one with a unit: 30min, 1h, 7d")?;
+    let mut secret = [0; 16];
+    getrandom(&mut secret, GetRandomFlags::empty()).context("no token can be drawn")?;
+    let key = OwnKeys::of_token(&JoinToken::new(secret, &[], Vec::new()))?.present();
+    let role = match wanted.role {
+        JoinRole::Any => TokenRole::Any,
+        JoinRole::Voter => TokenRole::Voter,
+        JoinRole::Learner => TokenRole::Learner,
+        JoinRole::Witness => TokenRole::Witness,
+    };
+    let body = json!({"key": key, "role": role, "ttl_s": ttl_ms / 1000, "uses": wanted.uses});
+    let answer = client.change("POST", "/tokens", Some(&body))?;
+    if answer.code != 200 {
+        return Err(answer.body.trim().into());
+    }
+    let issuers: Issuers = serde_json::from_str(&answer.body).context("the member's answer")?;
+    let keys: Vec<[u8; 32]> = issuers.keys.iter().map(|key| key.0).collect();
+    let addrs = issuers.addresses.iter().filter_map(|addr| addr.parse().ok()).collect();
+    Ok((JoinToken::new(secret, &keys, addrs), issuers))
+}
+
+fn list(client: &Client, format: Format) -> Outcome {
+    let body = client.any("/tokens").and_then(parse)?;
+    if format == Format::Json {
+        line(&surus_pure::patroni::format::python_json::dumps(&body));
+        return Ok(());
+    }
+    let rows: Vec<Row> = body["tokens"].as_array().into_iter().flatten().map(row).collect();
+    line(&table::render(format, None, &COLUMNS, &rows));
+    Ok(())
+}
+
+fn row(token: &Value) -> Row {
+    let counts = if token["counts"] == true { "yes" } else { "no" };
+    let cells = json!({"Token": token["id"], "Lets in": token["role"], "Uses left": token["uses_left"],
+        "Until": token["until"], "Counts": counts});
+    cells.as_object().cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    #[test]
+    fn a_token_lets_in_for_as_long_as_was_said() {
+        let (note, noted) = std::sync::mpsc::channel();
+        let client = testing::client(move |asked| {
+            note.send(asked.to_owned()).ok();
+            Some(json!({"id": "x", "until": "later", "keys": [], "addresses": []}))
+        });
+        for (ttl, asked) in [("1h", "\"ttl_s\": 3600, "), ("90", "\"ttl_s\": 90, ")] {
+            let wanted = NewToken { role: JoinRole::Any, ttl: ttl.into(), uses: 1 };
+            assert!(issue(&client, &wanted).is_ok(), "{ttl}");
+            assert!(noted.try_iter().any(|request| request.contains(asked)), "{ttl}");
+        }
+    }
+}

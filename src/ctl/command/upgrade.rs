@@ -1,0 +1,61 @@
+//! `upgrade`: the versions of the members, and the feature level of the cluster (CON-22).
+use serde_json::{Value, json};
+
+use crate::ctl::Outcome;
+use crate::ctl::args::{Format, Upgrade, UpgradeTask};
+use crate::ctl::client::{Client, parse};
+use crate::ctl::render::table::{self, Column, Row, line};
+
+const COLUMNS: [Column; 2] = [Column::left("Member"), Column::left("Version")];
+
+pub fn upgrade(client: &Client, order: &Upgrade) -> Outcome {
+    match order.task {
+        None | Some(UpgradeTask::Status) => status(client),
+        Some(UpgradeTask::Finalize) => finalize(client),
+    }
+}
+
+fn status(client: &Client) -> Outcome {
+    let body = client.any("/members").and_then(parse)?;
+    let level = body["upgrade"]["feature_level"].as_str().ok_or(
+        "the member that was asked has an older version of Surus, which cannot tell: ask another one (-d)",
+    )?;
+    let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
+    line(&table::render(Format::Pretty, None, &COLUMNS, &rows));
+    let sentence = body["upgrade"]["sentence"].as_str().unwrap_or_default();
+    line(&format!(" Feature level {level}: {sentence}"));
+    Ok(())
+}
+
+fn row(member: &Value) -> Row {
+    let cells = json!({"Member": member["name"], "Version": member["version"]});
+    cells.as_object().cloned().unwrap_or_default()
+}
+
+fn finalize(client: &Client) -> Outcome {
+    let answer = client.change("POST", "/upgrade", None)?;
+    match answer.code {
+        200 | 202 => line(answer.body.trim()),
+        _ => return Err(answer.body.trim().into()),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    /// It would be told as level nothing.
+    /// Spec: CON-22.
+    #[test]
+    fn a_member_of_before_cannot_tell_the_feature_level() {
+        let told = |upgrade: Value| {
+            let body = json!({"members": [{"name": "n1", "version": "0.2.0"}], "upgrade": upgrade});
+            status(&testing::client(move |_| Some(body.clone())))
+        };
+        assert_eq!(told(json!({"feature_level": "0.1.0", "sentence": "s"})), Ok(()));
+        let why = format!("{:?}", told(Value::Null));
+        assert!(why.contains("an older version"), "{why}");
+    }
+}

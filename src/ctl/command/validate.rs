@@ -1,0 +1,49 @@
+//! `validate`: all faults of a configuration.
+use std::path::Path;
+
+use crate::ctl::render::table::{line, sorted, yaml};
+use surus_host::config::{
+    check_host, check_ports, check_prerequisites, check_settings, examine, exposures, whole,
+};
+use surus_pure::config::redact::redacted;
+
+/// Prints every fault and warning with its key and line; answers the exit code: 1 if there are
+/// faults, else 0. `ignore_listen_port` is for a node that is running already. `print` shows a good
+/// configuration, too: all its files and the environment as one, without secrets; then warnings go to
+/// standard error, so that the rest is YAML.
+pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
+    let reading = examine(path);
+    let mut faults = reading.faults;
+    let mut unchecked = None;
+    if let Some(config) = &reading.config {
+        faults.extend(check_host(config));
+        match check_settings(config) {
+            Ok(refused) => faults.extend(refused),
+            Err(problem) => {
+                unchecked =
+                    Some(format!("could not check the settings with PostgreSQL: {problem}"));
+            }
+        }
+        if !ignore_listen_port {
+            faults.extend(check_ports(config));
+        }
+    }
+    for fault in &faults {
+        line(&fault.to_string());
+    }
+    let shown = whole(path).filter(|_| print && faults.is_empty());
+    let warnings = reading.warnings.iter().map(ToString::to_string).chain(unchecked);
+    let unmet = reading.config.iter().flat_map(check_prerequisites);
+    let warnings =
+        warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
+    for warning in warnings.chain(exposures(path, reading.config.as_ref())) {
+        match &shown {
+            Some(_) => eprintln!("warning: {warning}"),
+            None => line(&format!("warning: {warning}")),
+        }
+    }
+    if let Some(whole) = shown {
+        line(&yaml(&sorted(&redacted(&whole))));
+    }
+    i32::from(!faults.is_empty())
+}

@@ -1,0 +1,44 @@
+//! The steps of a change of leader, shown while a command waits for its end.
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::ctl::client::Client;
+
+const POLL: Duration = Duration::from_millis(200);
+
+/// Shows the steps on standard error until it is dropped; only to a person.
+pub struct Steps(Arc<AtomicBool>);
+
+impl Steps {
+    /// Begins, on a thread of its own: a member that hangs must not hold up the command.
+    pub fn show(client: &Client) -> Steps {
+        let ended = Arc::new(AtomicBool::new(!io::stderr().is_terminal()));
+        let own = client.clone();
+        let seen = ended.clone();
+        thread::spawn(move || watch(&own, &seen));
+        Steps(ended)
+    }
+}
+
+impl Drop for Steps {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn watch(client: &Client, ended: &AtomicBool) {
+    let (begun, mut last) = (Instant::now(), None);
+    while !ended.load(Ordering::Relaxed) {
+        let body = client.cluster().unwrap_or_default();
+        let step = body["surus"]["switchover"]["phase"].as_str().map(str::to_owned);
+        if let Some(step) = step.as_ref().filter(|_| step != last && !ended.load(Ordering::Relaxed))
+        {
+            eprintln!("{:5.1} s  {step}", begun.elapsed().as_secs_f32());
+        }
+        last = step;
+        thread::sleep(POLL);
+    }
+}

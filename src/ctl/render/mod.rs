@@ -1,0 +1,7 @@
+//! Formats the output of commands as tables, trees and progress lines.
+pub(crate) mod failover_steps;
+pub(crate) mod footer;
+pub(crate) mod progress;
+pub(crate) mod row;
+pub(crate) mod table;
+pub(crate) mod tree;

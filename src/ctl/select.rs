@@ -1,0 +1,182 @@
+//! Selection of members by name and role from the answer of `/cluster`.
+use serde_json::Value;
+
+use super::Outcome;
+use super::args::RoleChoice;
+use super::client::{self, Client};
+use super::command::list;
+use super::render::row::Layout;
+use super::render::table::{self, line};
+
+/// One member of the listing.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Name of the member.
+    pub name: String,
+    /// Base address of its REST interface, `http://host:port`.
+    pub base: String,
+    /// Its object in `/cluster`.
+    pub row: Value,
+}
+
+/// The cluster's name and the body of `/cluster`; an error when another cluster was named.
+pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)> {
+    let body = client.cluster()?;
+    let scope = client.scope(&body);
+    match named {
+        Some(named) if named != scope => Err(unknown_cluster(named, &scope, &body).into()),
+        _ => Ok((scope, body)),
+    }
+}
+
+/// Patroni's sentence, and what was meant: a member's name alone is taken for that of the cluster.
+fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
+    let hint = match all(body).iter().any(|member| member.name == named) {
+        true => {
+            format!("{named} is a member of {scope}: name the cluster first, `{scope} {named}`")
+        }
+        false => format!("the cluster here is {scope}"),
+    };
+    format!("{named} cluster doesn't have any members; {hint}")
+}
+
+pub fn print(scope: &str, body: &Value) {
+    line(&list::text(scope, body, Layout::default()));
+}
+
+/// All members, in the order of the listing.
+pub fn all(body: &Value) -> Vec<Member> {
+    let rows = body["members"].as_array().into_iter().flatten();
+    rows.map(|row| Member {
+        name: row["name"].as_str().unwrap_or_default().to_owned(),
+        base: client::base(row["api_url"].as_str().unwrap_or_default()),
+        row: row.clone(),
+    })
+    .collect()
+}
+
+pub fn leads(member: &Member) -> bool {
+    has_role(member, RoleChoice::Leader)
+}
+
+pub fn has_role(member: &Member, wanted: RoleChoice) -> bool {
+    let role = member.row["role"].as_str().unwrap_or_default();
+    match wanted {
+        RoleChoice::Any => true,
+        RoleChoice::Leader => matches!(role, "leader" | "standby_leader"),
+        RoleChoice::Primary => role == "leader",
+        RoleChoice::StandbyLeader => role == "standby_leader",
+        RoleChoice::Replica | RoleChoice::Standby => !matches!(role, "leader" | "standby_leader"),
+    }
+}
+
+pub fn word(role: RoleChoice) -> &'static str {
+    match role {
+        RoleChoice::Leader => "leader",
+        RoleChoice::Primary => "primary",
+        RoleChoice::StandbyLeader => "standby-leader",
+        RoleChoice::Replica => "replica",
+        RoleChoice::Standby => "standby",
+        RoleChoice::Any => "any",
+    }
+}
+
+/// The named members, or all, that have the role. Names of none are told, and under `--strict` a failure; the others
+/// have their turn, as with patronictl.
+pub fn choose(
+    scope: &str,
+    body: &Value,
+    names: &[String],
+    role: Option<RoleChoice>,
+) -> Outcome<Vec<Member>> {
+    let all = all(body);
+    if all.is_empty() {
+        return Err(format!("{scope} cluster doesn't have any members").into());
+    }
+    let strangers = names.iter().filter(|name| !all.iter().any(|m| m.name == **name));
+    let told: Vec<String> =
+        strangers.map(|name| format!("{name} is not a member of cluster {scope}")).collect();
+    if !told.is_empty() && told.len() == names.len() {
+        return Err(told.join("; ").into());
+    }
+    for sentence in &told {
+        table::note_failure();
+        eprintln!("{sentence}");
+    }
+    let role = role.unwrap_or(RoleChoice::Any);
+    let named = |member: &Member| names.is_empty() || names.contains(&member.name);
+    let chosen: Vec<_> = all.into_iter().filter(|m| named(m) && has_role(m, role)).collect();
+    if chosen.is_empty() {
+        return Err(format!("No {} among provided members", word(role)).into());
+    }
+    Ok(chosen)
+}
+
+pub fn names(members: &[Member]) -> String {
+    members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::Stop;
+    use serde_json::json;
+
+    fn body() -> Value {
+        json!({"members": [
+            {"name": "a", "role": "leader", "api_url": "http://h:1/patroni"},
+            {"name": "b", "role": "sync_standby", "api_url": "http://h:2/patroni"},
+            {"name": "c", "role": "replica", "api_url": "http://h:3/patroni"}]})
+    }
+
+    fn chosen(names: &[&str], role: Option<RoleChoice>) -> Outcome<String> {
+        let given: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        choose("x", &body(), &given, role).map(|members| super::names(&members))
+    }
+
+    #[test]
+    fn names_and_roles_narrow_the_choice() {
+        assert_eq!(chosen(&[], None), Ok("a, b, c".into()));
+        assert_eq!(chosen(&["c", "b"], None), Ok("b, c".into()));
+        assert_eq!(chosen(&[], Some(RoleChoice::Replica)), Ok("b, c".into()));
+        assert_eq!(chosen(&[], Some(RoleChoice::Primary)), Ok("a".into()));
+    }
+
+    /// `surus ctl restart b` said that the cluster b has no members.
+    #[test]
+    fn a_member_that_is_named_without_its_cluster_is_recognised() {
+        let told = unknown_cluster("b", "x", &body());
+        assert!(told.starts_with("b cluster doesn't have any members; b is a member"), "{told}");
+        assert!(told.ends_with("`x b`"), "{told}");
+        assert!(unknown_cluster("y", "x", &body()).ends_with("the cluster here is x"));
+    }
+
+    /// It is switched over like any leader, and no restart of the replicas is meant for it.
+    #[test]
+    fn a_standby_leader_is_a_leader_and_no_primary() {
+        let row = json!({"name": "a", "role": "standby_leader"});
+        let member = &all(&json!({ "members": [row] }))[0];
+        let roles = [RoleChoice::Leader, RoleChoice::StandbyLeader, RoleChoice::Primary];
+        assert_eq!(roles.map(|role| has_role(member, role)), [true, true, false]);
+        assert!(!has_role(member, RoleChoice::Replica) && !has_role(member, RoleChoice::Standby));
+    }
+
+    /// Spec: CL-14.
+    #[test]
+    fn who_is_gone_keeps_nobody_else_from_their_turn() {
+        assert_eq!(chosen(&["gone", "b"], None), Ok("b".into()));
+        assert!(table::has_failed(), "--strict ends with 1");
+        let error = "y is not a member of cluster x; z is not a member of cluster x";
+        assert_eq!(chosen(&["y", "z"], None), Err(Stop::Error(error.into())));
+    }
+
+    #[test]
+    fn nobody_left_is_an_error_that_says_why() {
+        let error = |text: &str| Err(Stop::Error(text.into()));
+        let none = chosen(&["a"], Some(RoleChoice::Replica));
+        assert_eq!(none, error("No replica among provided members"));
+        assert_eq!(chosen(&["z"], None), error("z is not a member of cluster x"));
+        let empty = choose("x", &json!({}), &[], None).map(|_| ());
+        assert_eq!(empty, Err(Stop::Error("x cluster doesn't have any members".into())));
+    }
+}

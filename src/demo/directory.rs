@@ -1,0 +1,246 @@
+//! The demo's directory: checks before a start, and the files that are created.
+//!
+//! All checks run before anything is created; files of a start that then failed are removed again.
+//! Only a directory with our marker is ever emptied.
+use std::fs::{self, File, OpenOptions};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Error, Result, bail, ensure};
+use rustix::fs::{Access, FlockOperation};
+use serde::{Deserialize, Serialize};
+
+use super::plan::{NODES_MAX, Passwords, Plan, Ports};
+use super::{DemoArgs, binaries, orphans};
+use surus_host::os::account::Account;
+
+mod files;
+
+use files::{establish, remove_cluster};
+
+/// Carries the plan of the cluster, and the lock of the demo that runs it.
+const MARKER: &str = ".surus-demo";
+const PASSWORDS: &str = "passwords.json";
+
+/// Three fresh clusters with some WAL need about 200 MiB; with less than this the demo refuses to
+/// start.
+const FREE_BYTES_MIN: u64 = 500 << 20;
+
+/// Content of the marker, written at the first start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Marker {
+    about: String,
+    nodes: u16,
+    ports: Ports,
+    bin_dir: PathBuf,
+}
+
+/// A prepared directory, locked until this is dropped.
+pub struct Place {
+    /// The cluster to run in it.
+    pub plan: Plan,
+    /// Preparations to report, one sentence each.
+    pub notes: Vec<String>,
+    default_dir: bool,
+    _lock: File,
+}
+
+impl Place {
+    /// Runs all checks, then creates the files. An error is one sentence, and leaves no files.
+    pub fn prepare(args: &DemoArgs) -> Result<Place> {
+        check_arguments(args)?;
+        let dir = std::path::absolute(match &args.dir {
+            Some(dir) => dir.clone(),
+            None => default_dir()?,
+        })?;
+        let held = existing(&dir)?;
+        let kept = held.as_ref().map(|(_, marker)| marker).filter(|_| !args.fresh);
+        let owner = postgres_account()?;
+        check_reachable(&dir, owner.as_ref())?;
+        let mut plan = plan(args, &dir, kept)?;
+        if let (Some((_, earlier)), None) = (&held, args.base_port) {
+            plan.ports = earlier.ports;
+        }
+        let mut notes = Vec::new();
+        if let Some((_, marker)) = &held {
+            notes.extend(clear_the_way(&plan, marker, args.fresh));
+        }
+        check_ports(&plan)?;
+        if args.fresh && held.is_some() {
+            remove_cluster(&dir)?;
+            notes.push(format!("Removed the earlier demo cluster in {}.", dir.display()));
+        }
+        let lock = establish(&plan, held.map(|(lock, _)| lock), owner.as_ref())?;
+        Ok(Place { plan, notes, default_dir: args.dir.is_none(), _lock: lock })
+    }
+
+    /// Argument of `surus demo` that selects this directory again; empty for the default one.
+    pub fn dir_argument(&self) -> String {
+        let dir = self.plan.dir.display();
+        if self.default_dir { String::new() } else { format!(" --dir {dir}") }
+    }
+}
+
+fn check_arguments(args: &DemoArgs) -> Result<()> {
+    if let Some(nodes) = args.nodes {
+        ensure!((1..=NODES_MAX).contains(&nodes), "--nodes {nodes}: between 1 and {NODES_MAX}");
+    }
+    if let Some(base) = args.base_port {
+        ensure!((1024..=65500).contains(&base), "--base-port {base}: between 1024 and 65500");
+    }
+    Ok(())
+}
+
+fn default_dir() -> Result<PathBuf> {
+    if rustix::process::geteuid().is_root() {
+        return Ok(PathBuf::from("/var/lib/surus-demo"));
+    }
+    let absolute =
+        |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    absolute("XDG_STATE_HOME")
+        .or_else(|| absolute("HOME").map(|home| home.join(".local/state")))
+        .map(|state| state.join("surus-demo"))
+        .context("neither XDG_STATE_HOME nor HOME is set; say where with --dir")
+}
+
+/// The marker of a demo that was here before, locked; `None` for a new or an empty directory.
+fn existing(dir: &Path) -> Result<Option<(File, Marker)>> {
+    let path = dir.join(MARKER);
+    match OpenOptions::new().read(true).write(true).open(&path) {
+        Ok(file) => {
+            lock(&file, dir)?;
+            let marker = serde_json::from_reader(&file).with_context(|| {
+                format!("{} is damaged; remove {} yourself", path.display(), dir.display())
+            })?;
+            Ok(Some((file, marker)))
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let mut entries = fs::read_dir(dir).into_iter().flatten();
+            ensure!(
+                entries.next().is_none(),
+                "{} is not empty and no demo directory (it has no {MARKER}); choose another --dir",
+                dir.display()
+            );
+            Ok(None)
+        }
+        Err(error) => Err(error).with_context(|| format!("cannot open {}", path.display())),
+    }
+}
+
+fn lock(file: &File, dir: &Path) -> Result<()> {
+    rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)
+        .ok()
+        .with_context(|| format!("another `surus demo` runs in {}", dir.display()))
+}
+
+/// Account that PostgreSQL runs as; `None` when that is our own.
+fn postgres_account() -> Result<Option<Account>> {
+    let root = rustix::process::geteuid().is_root();
+    root.then(|| Account::by_name("postgres").map_err(Error::msg)).transpose()
+}
+
+/// Checks that the directory is writable, has enough free space, and can be entered by PostgreSQL's
+/// account.
+fn check_reachable(dir: &Path, owner: Option<&Account>) -> Result<()> {
+    let ground = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
+    ensure!(ground.is_dir(), "{} is not a directory; choose another --dir", ground.display());
+    if let Err(error) = rustix::fs::access(ground, Access::WRITE_OK | Access::EXEC_OK) {
+        bail!("cannot write in {} ({error}); choose another --dir", ground.display());
+    }
+    let space = rustix::fs::statvfs(ground)
+        .with_context(|| format!("cannot ask for the free space of {}", ground.display()))?;
+    let free = space.f_bavail * space.f_frsize;
+    ensure!(
+        free >= FREE_BYTES_MIN,
+        "only {} MiB are free in {}, the demo needs {}; choose another --dir",
+        free >> 20,
+        ground.display(),
+        FREE_BYTES_MIN >> 20
+    );
+    let closed = owner.and_then(|owner| {
+        ground.ancestors().find(|path| fs::metadata(path).is_ok_and(|m| !may_enter(&m, owner)))
+    });
+    match closed {
+        Some(path) => bail!(
+            "PostgreSQL runs as user postgres, who may not enter {}; choose another --dir",
+            path.display()
+        ),
+        None => Ok(()),
+    }
+}
+
+fn may_enter(directory: &fs::Metadata, owner: &Account) -> bool {
+    let bit = match (directory.uid() == owner.uid, directory.gid() == owner.gid) {
+        (true, _) => 0o100,
+        (false, true) => 0o010,
+        (false, false) => 0o001,
+    };
+    directory.mode() & bit != 0
+}
+
+/// Makes the plan; that of the first start is kept, and only nodes can be added later.
+fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
+    let wanted_ports = args.base_port.map(Ports::from_base);
+    if let Some(marker) = kept {
+        let here = format!("{} holds a demo cluster", dir.display());
+        let out = "--fresh starts over, another --dir starts a second one";
+        if let Some(nodes) = args.nodes.filter(|nodes| *nodes < marker.nodes) {
+            bail!("{here} of {} nodes, not {nodes}: {out}", marker.nodes);
+        }
+        if wanted_ports.is_some_and(|ports| ports != marker.ports) {
+            bail!("{here} on base port {}: {out}", marker.ports.postgresql);
+        }
+    }
+    let recorded = kept.map(|marker| marker.bin_dir.clone());
+    let wanted = args.bin_dir.as_ref().map(std::path::absolute).transpose()?;
+    if let Some((wanted, recorded)) = wanted.as_ref().zip(recorded.as_ref()) {
+        let (dir, recorded, same) = (dir.display(), recorded.display(), wanted == recorded);
+        ensure!(same, "{dir} holds a demo cluster that runs with {recorded}: --fresh starts over");
+    }
+    let passwords = kept.map(|_| Passwords::load(&dir.join(PASSWORDS))).transpose()?.flatten();
+    let mut plan = Plan {
+        dir: dir.to_path_buf(),
+        nodes: args.nodes.or(kept.map(|marker| marker.nodes)).unwrap_or(3),
+        ports: kept.map(|marker| marker.ports).or(wanted_ports).unwrap_or_default(),
+        bin_dir: wanted.or(recorded),
+        version: 0,
+        passwords: passwords.map_or_else(Passwords::draw, Ok)?,
+    };
+    let binaries = binaries::find(&plan)?;
+    plan.version = binaries.major;
+    plan.bin_dir = Some(binaries.dir);
+    Ok(plan)
+}
+
+/// Stops daemons of an earlier demo, and its PostgreSQL servers if their data is to be removed.
+fn clear_the_way(plan: &Plan, marker: &Marker, fresh: bool) -> Vec<String> {
+    let earlier = Plan { nodes: marker.nodes.max(plan.nodes), ..plan.clone() };
+    let mut notes: Vec<String> = orphans::stop_daemons(&earlier).into_iter().collect();
+    if fresh {
+        notes.extend(orphans::stop_servers(&earlier));
+    }
+    notes
+}
+
+fn check_ports(plan: &Plan) -> Result<()> {
+    let mut taken = Vec::new();
+    for (k, node) in plan.names().iter().enumerate() {
+        let ports = plan.ports_of(k as u16);
+        let own_server = orphans::postmaster(&plan.data(node)).is_some();
+        let all = [("PostgreSQL", ports.postgresql), ("REST", ports.rest), ("Raft", ports.raft)];
+        for (what, port) in all {
+            let adopted = own_server && what == "PostgreSQL";
+            if !adopted && TcpListener::bind(("127.0.0.1", port)).is_err() {
+                taken.push(format!("{port} ({what} of {node})"));
+            }
+        }
+    }
+    ensure!(
+        taken.is_empty(),
+        "ports in use on 127.0.0.1: {}; move the demo with --base-port",
+        taken.join(", ")
+    );
+    Ok(())
+}
