@@ -7,20 +7,14 @@
 //! acknowledged writes, whichever node took them. Nothing is asserted but that nothing is lost twice.
 #![allow(dead_code)] // the tests' harness offers more than is used here
 
-#[path = "../../tests/cluster/cluster.rs"]
-mod cluster;
-#[path = "../../tests/cluster/http.rs"]
-mod http;
-#[path = "../../tests/cluster/node.rs"]
-mod node;
+#[path = "../../tests/common/disk.rs"]
+mod disk;
+#[path = "../../tests/cluster/harness/mod.rs"]
+mod harness;
+#[path = "../../tests/common/namespaces.rs"]
+mod namespaces;
 #[path = "../../tests/common/ports.rs"]
 mod ports;
-#[path = "../../tests/cluster/process.rs"]
-mod process;
-#[path = "../../tests/cluster/sql.rs"]
-mod sql;
-#[path = "../../tests/cluster/writers.rs"]
-mod writers;
 
 mod alone;
 mod cost;
@@ -35,6 +29,7 @@ use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 
 use cluster::{Cluster, Spec, bin_dir, wait_until};
+use harness::{cluster, http, process, sql, writers};
 use load::Load;
 use writers::Seen;
 

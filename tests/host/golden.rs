@@ -17,7 +17,7 @@ use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::sim::plan::scenario::Scenario;
 use tempfile::TempDir;
 
-use crate::peers::{hello, node_with};
+use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
 const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use surus::host::postgres::postmaster::start::Ready;
 
-use crate::place::{LONG, Place, files};
+use crate::harness::{LONG, Place, files};
 
 /// Spec: CL-7.
 #[tokio::test]

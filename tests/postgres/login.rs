@@ -12,7 +12,7 @@ use surus::host::postgres::replication::status::Monitor;
 use surus::host::postgres::{Connection, Server};
 use surus::pure::problem::Problem;
 
-use super::place::*;
+use super::harness::*;
 
 const TLS_ONLY: &str = "local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n\
     hostssl all all ::1/128 scram-sha-256\n";

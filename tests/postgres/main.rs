@@ -1,42 +1,34 @@
 //! `host::postgres` against a real PostgreSQL. Says so and passes where none is installed, unless
 //! SURUS_REQUIRE_POSTGRES is set.
-mod armed;
-mod aside;
-mod commands;
 #[path = "../common/contract.rs"]
 mod contract;
-mod copies;
-mod data;
+mod datadir;
 #[path = "../common/disk.rs"]
 mod disk;
-mod doors;
 #[path = "../common/failing_disk.rs"]
 mod failing_disk;
+mod former_archive;
 mod generate;
-mod guarded;
-mod inherited;
-mod left_archive;
-mod life;
+mod guard_arming;
+mod guard_restart;
+mod hanging_commands;
+mod harness;
+mod hba_rules;
+mod lifecycle;
 mod login;
-mod moved;
 #[path = "../common/namespaces.rs"]
 mod namespaces;
 mod node;
 mod operations;
-mod place;
 #[path = "../common/ports.rs"]
 mod ports;
-mod power_cut;
+mod provision;
 mod query;
-mod rewind;
-mod room;
-mod rules;
-mod sequences;
 mod server;
 mod settings;
 mod shutdown;
 mod slot_copies;
-mod starts;
+mod slow_start;
 mod sync;
 
 use std::time::Duration;
@@ -45,7 +37,7 @@ use rustix::process::{Pid, Signal as Unix};
 use surus::host::postgres::client::probe::until_answered;
 use surus::host::postgres::postmaster::start::Ready;
 
-use place::*;
+use harness::*;
 
 /// Not a test of its own: the daemon that the next test kills. It starts what it is told of.
 #[tokio::test]

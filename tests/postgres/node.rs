@@ -21,10 +21,10 @@ use surus::pure::operation::{Operation, StopMode, WipePermission};
 use surus::pure::postgres::state::{PgState, Role};
 
 use crate::contract::Site;
-use crate::copies::script;
+use crate::harness::{LONG, Place, files, kill, own, session, sql};
 use crate::operations::Real;
-use crate::place::{LONG, Place, files, kill, own, session, sql};
-use crate::starts::{created, must, stop};
+use crate::provision::basebackup::script;
+use crate::slow_start::{created, must, stop};
 
 /// It lets clients in: it is not one that is starting.
 #[actix::test]

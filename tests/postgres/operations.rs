@@ -16,7 +16,7 @@ use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
 
 use crate::contract::{Site, holds};
-use crate::place::{LONG, Place, open_to_all};
+use crate::harness::{LONG, Place, open_to_all};
 use crate::ports::free_ports;
 
 /// A node of the real world, for its operations alone.

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::place::Place;
+use crate::harness::Place;
 
 /// Address of a REST interface that lists these members, whatever it is asked.
 fn listing(members: Value) -> String {

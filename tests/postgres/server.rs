@@ -16,7 +16,7 @@ use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::operation::StopMode;
 
-use crate::place::*;
+use crate::harness::*;
 
 /// Spec: B-2, B-4, SL-46.
 #[tokio::test]

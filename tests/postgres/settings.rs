@@ -7,9 +7,9 @@ use surus::host::node::diagnostics::host;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::guc::recovery::setting_in;
 
+use crate::harness::Place;
 use crate::operations::Real;
-use crate::place::Place;
-use crate::starts::{created, must, stop};
+use crate::slow_start::{created, must, stop};
 
 const RULE: &str = "host all all all scram-sha-256";
 

@@ -11,7 +11,7 @@ use surus::pure::operation::StopMode;
 
 use rustix::process::Signal;
 
-use super::place::{LONG, Place, files, kill, no_sync, remote, sql};
+use super::harness::{LONG, Place, files, kill, no_sync, remote, sql};
 
 /// Longer than this test is given.
 const NEVER: Duration = Duration::from_secs(3600);

@@ -6,7 +6,7 @@ use surus::pure::config::Decoding;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::version::Feature;
 
-use crate::place::*;
+use crate::harness::*;
 
 fn decoding(server: &Server, upstream: Option<&Server>) -> ConfFiles {
     let mut files = files(server, upstream);

@@ -15,9 +15,9 @@ use surus::pure::postgres::state::Role;
 
 use crate::contract::Site;
 use crate::facts_when;
+use crate::harness::{LONG, Place, files, kill, no_sync, sql};
 use crate::operations::Real;
-use crate::place::{LONG, Place, files, kill, no_sync, sql};
-use crate::starts::{created, must, standby, stop};
+use crate::slow_start::{created, must, standby, stop};
 
 /// A primary in synchronous mode, with the log's word for it.
 async fn synchronous_primary(place: &Place, strict: bool) -> Real {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::Side;
-use crate::cluster::{Cluster, Spec};
-use crate::network::Network;
-use crate::{http, process};
+use crate::harness::cluster::{Cluster, Spec};
+use crate::harness::network::Network;
+use crate::harness::{http, process};
 
 pub struct Real {
     cluster: Cluster,
@@ -52,7 +52,7 @@ impl Real {
     }
 
     fn kill_all(&mut self) {
-        let of = |node: &crate::cluster::Node| process::of(&node.dir);
+        let of = |node: &crate::harness::cluster::Node| process::of(&node.dir);
         let everything: Vec<i32> = self.cluster.nodes.iter().flat_map(of).collect();
         everything.into_iter().for_each(|pid| process::signal(pid, Signal::KILL));
         self.cluster.nodes.iter_mut().for_each(|node| node.kill());

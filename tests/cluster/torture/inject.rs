@@ -16,7 +16,7 @@ use super::network::Network;
 use super::run::USUAL_S;
 use super::wall_clock::{WallClocks, wrong_s};
 use super::{http, process};
-use crate::moved;
+use crate::failover::moved_data_dir;
 
 /// Where a moved data directory lies meanwhile, in its node's directory.
 const ASIDE: &str = "moved-aside";
@@ -202,7 +202,7 @@ impl<'a> Torturer<'a> {
                 }
             }
             Fault::KillGuard => {
-                moved::guard(self.cluster, k)
+                moved_data_dir::guard(self.cluster, k)
                     .into_iter()
                     .for_each(|pid| process::signal(pid, Signal::KILL));
             }
@@ -241,7 +241,7 @@ impl<'a> Torturer<'a> {
         let node = &self.cluster.nodes[k];
         let all = process::of(&node.dir);
         let daemon = node.child.as_ref().map(|child| child.id() as i32);
-        let guard = moved::guard(self.cluster, k);
+        let guard = moved_data_dir::guard(self.cluster, k);
         let wanted = |pid: &i32| match fault {
             Fault::FreezeDaemon => Some(*pid) == daemon,
             Fault::FreezeGuard => Some(*pid) == guard,

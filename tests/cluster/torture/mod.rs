@@ -14,4 +14,5 @@ mod inject;
 mod run;
 mod wall_clock;
 
-use super::{cluster, disk, http, network, process, sql, state_disks};
+use super::disk;
+use super::harness::{cluster, http, network, process, sql, state_disks};

@@ -1,10 +1,10 @@
 //! The guard on a real PostgreSQL: nothing commits after the deadline, whatever became of the daemon.
-mod home;
+mod harness;
 mod legacy;
 mod moved;
+mod orphans;
 mod process;
 mod signalled;
-mod strays;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -19,7 +19,7 @@ use surus::host::guard::Guard;
 use surus::host::os::clock;
 use tokio::time::sleep;
 
-use home::{
+use harness::{
     Home, Postgres, create_cluster, is_installed, is_there, launch, made_up_server, ms, signal,
     until, until_within,
 };

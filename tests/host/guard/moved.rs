@@ -9,10 +9,10 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use surus::host::guard::Guard;
 use tokio::time::sleep;
 
-use super::home::{
+use super::harness::{
     Home, Postgres, as_postgres, create_cluster, is_installed, is_there, launch, ms,
 };
-use super::home::{made_up_server, owner, signal, until};
+use super::harness::{made_up_server, owner, signal, until};
 use super::{LEASE_MS, arm_for, guard, guard_pid};
 use crate::disk::{run, text};
 use crate::namespaces::or_skipped;

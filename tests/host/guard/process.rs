@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 
 use rustix::process::{getpriority_process, setpriority_process};
 
-use super::home::{Home, is_there, ms, named, owner, signal};
+use super::harness::{Home, is_there, ms, named, owner, signal};
 use super::*;
 use crate::failing_disk::FailingDisk;
 

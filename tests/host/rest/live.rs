@@ -11,7 +11,7 @@ use surus::pure::cluster::state::command::Outcome;
 use surus::pure::postgres::state::PgState;
 use tokio::sync::{mpsc, watch};
 
-use super::answers::answer;
+use super::fake_replies::answer;
 use super::node::{Node, leader, replica};
 use crate::ports::free_ports;
 use crate::stopwatch::Stopwatch;

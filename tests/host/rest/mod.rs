@@ -1,19 +1,19 @@
 //! Patroni's interfaces against views that are built by hand.
 mod actions;
 mod anonymous;
-mod answers;
 mod audit;
 mod bodies;
 mod changes;
 mod cluster;
 mod commands;
 mod ctl;
-mod encrypted;
 mod failsafe;
+mod fake_replies;
 mod health;
 mod live;
-mod local;
 mod metrics;
 mod node;
-mod orders;
+mod proposals;
 mod targets;
+mod tls;
+mod unix_socket;

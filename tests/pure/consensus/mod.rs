@@ -1,11 +1,11 @@
 //! Three to five cores in one loop: founding, election, lease, loss of the arbiter.
 mod addresses;
-mod alone;
 mod arbiter;
 mod founding;
 mod lease;
 mod links;
 mod members;
+mod no_quorum;
 mod tokens;
 mod versions;
 mod votes;

@@ -1,0 +1,275 @@
+//! Maintenance mode on real servers: what people do to them in a pause is left as it is.
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::harness::cluster::{Cluster, Spec, TTL_S, bin_dir, wait_until};
+use crate::harness::writers::Writers;
+use crate::harness::{http, process};
+
+const TTL: Duration = Duration::from_secs(TTL_S as u64);
+/// Time in which another member leads in place of a lost leader where the cluster is not paused.
+const REPLACED: Duration = Duration::from_secs(TTL_S as u64 * 3 / 2);
+/// Three HA cycles: what a node does by itself it has done by then.
+const CYCLES: Duration = Duration::from_secs(3);
+
+fn started() -> Option<Cluster> {
+    Cluster::start_all(Spec::default())
+}
+
+#[track_caller]
+fn orders(cluster: &Cluster, k: usize, words: &[&str]) {
+    let (code, said) = cluster.ctl(k, words);
+    assert!(code == 0 && said.contains("Success"), "{words:?}: {said}");
+}
+
+/// Spec: PA-1, PA-2, PA-6, PA-12, PA-16, PA-17, PA-18, PA-32, PA-33, PA-37, PA-50, PA-51, PA-56.
+#[test]
+fn a_paused_leader_needs_neither_daemon_nor_majority() {
+    let Some(mut cluster) = started() else { return };
+    let leader = cluster.leader();
+    let others = cluster.others(leader);
+    let (timeline, postmaster) = (cluster.timeline(leader), cluster.nodes[leader].postmaster());
+    let soon = (Timestamp::now() + SignedDuration::from_secs(15)).to_string();
+    let scheduled = json!({"schedule": soon}).to_string();
+    let answer = http::post(&cluster.nodes[others[1]].rest(), "/restart", &scheduled);
+    assert_eq!(answer.expect("an answer").0, 202);
+    let untouched = cluster.nodes[others[1]].postmaster();
+    orders(&cluster, leader, &["pause", "--wait"]);
+    assert_eq!(cluster.ctl(leader, &["pause"]).0, 1, "it is paused already");
+    assert!(cluster.ctl(leader, &["list"]).1.contains("Maintenance mode: on"));
+    let writers = Writers::patient(&cluster.addresses());
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    eprintln!("Surus is upgraded: stopped in order, and started again");
+    let begun = Instant::now();
+    assert_eq!(cluster.nodes[leader].stop(20), Some(0));
+    sleep(TTL);
+    cluster.start(leader);
+    let primary = || http::get(&cluster.nodes[leader].rest(), "/primary").map(|(code, _)| code);
+    wait_until("the leader to be back", 20, || primary() == Some(200));
+
+    eprintln!("a stopped replica rests until it is told to start");
+    let replica = others[0];
+    process::signal(cluster.nodes[replica].postmaster().expect("it runs"), Signal::QUIT);
+    wait_until("the end", 10, || cluster.nodes[replica].postmaster().is_none());
+    sleep(CYCLES);
+    assert!(cluster.nodes[replica].postmaster().is_none(), "it was stopped by hand");
+    let shown = http::get_json(&cluster.nodes[replica].rest(), "/patroni").unwrap_or_default();
+    assert_eq!(shown["state"], "stopped");
+    let answer = http::post(&cluster.nodes[replica].rest(), "/restart", "{}").expect("an answer");
+    assert_eq!(answer.0, 200, "{}", answer.1);
+    assert_eq!(cluster.wait_settled(30), leader);
+
+    let is_dropped = || cluster.nodes[others[1]].said("came due in a pause") == 1;
+    wait_until("the time of the scheduled restart", 30, is_dropped);
+    assert_eq!(cluster.nodes[others[1]].postmaster(), untouched, "its time came in a pause");
+
+    eprintln!("the majority is gone");
+    others.iter().for_each(|k| cluster.nodes[*k].kill_daemon());
+    sleep(REPLACED);
+    let primary = http::get(&cluster.nodes[leader].rest(), "/primary").map(|(code, _)| code);
+    assert_eq!(primary, Some(200), "load balancers go on to use it");
+    others.iter().for_each(|k| cluster.start(*k));
+    assert_eq!(cluster.wait_settled(30), leader);
+    assert_eq!(cluster.nodes[leader].postmaster(), postmaster, "nobody touched it");
+    let failures = writers.failures(leader, begun);
+    assert!(failures.is_empty(), "{} failed, first {:?}", failures.len(), failures[0]);
+
+    orders(&cluster, leader, &["resume", "--wait"]);
+    assert_eq!(cluster.timeline(leader), timeline);
+    cluster.nodes[leader].signal(Signal::STOP);
+    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    sleep(Duration::from_secs(1)); // in which both would write
+    cluster.nodes[leader].signal(Signal::CONT);
+    assert_ne!(cluster.wait_settled(60), leader);
+    assert_eq!(writers.stop().overlap_ms(), 0, "two nodes took writes");
+}
+
+/// Spec: PA-30, PA-40, PA-53.
+#[test]
+fn a_leader_lost_in_a_pause_is_replaced_only_when_the_operator_says_so() {
+    let Some(mut cluster) = started() else { return };
+    let old = cluster.leader();
+    let others = cluster.others(old);
+    let name = cluster.nodes[old].name.clone();
+    orders(&cluster, old, &["pause", "--wait"]);
+    cluster.nodes[old].kill();
+    sleep(REPLACED);
+    assert_eq!(cluster.writable(), None, "nobody is chosen in a pause");
+    let wanted = json!({"candidate": cluster.nodes[others[0]].name}).to_string();
+    let (code, said) =
+        http::post(&cluster.nodes[others[0]].rest(), "/failover", &wanted).expect("an answer");
+    assert!(code == 412 && said.contains("--leader-is-down"), "{code} {said}");
+
+    orders(&cluster, others[0], &["resume"]);
+    sleep(REPLACED);
+    assert_eq!(cluster.writable(), None, "its PostgreSQL may run on, for all that is known");
+    assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!("Resume waits for {name}")));
+    orders(&cluster, others[0], &["resume", "--leader-is-down", &name]);
+    assert_ne!(cluster.wait_writable(30), old);
+    cluster.start(old);
+    assert_ne!(cluster.wait_settled(60), old);
+}
+
+/// An operator may be wrong about a leader that is said to be down: a primary that runs on is
+/// stopped as soon as its daemon is back.
+/// Spec: PA-40.
+#[test]
+fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
+    let Some(mut cluster) = started() else { return };
+    let old = cluster.leader();
+    let next = cluster.others(old)[0];
+    let name = cluster.nodes[old].name.clone();
+    orders(&cluster, old, &["pause", "--wait"]);
+    assert_eq!(cluster.nodes[old].stop(20), Some(0));
+    orders(&cluster, next, &["resume"]);
+    let waits = format!("Resume waits for {name}");
+    wait_until("the question", 20, || cluster.ctl(next, &["list"]).1.contains(&waits));
+    orders(&cluster, next, &["resume", "--leader-is-down", &name]);
+    let leads = |k: &usize| {
+        http::get(&cluster.nodes[*k].rest(), "/primary").is_some_and(|(code, _)| code == 200)
+    };
+    wait_until("another to lead", 30, || cluster.others(old).iter().any(leads));
+    let wrote = cluster.nodes[old].sql("INSERT INTO acked VALUES (1) RETURNING id");
+    assert_eq!(wrote.as_deref(), Some("1"), "the old one writes on");
+    cluster.start(old);
+    assert_ne!(cluster.wait_settled(60), old);
+}
+
+/// What was written there by hand stays, and the server is not even restarted.
+/// Spec: PA-40.
+#[test]
+fn a_standby_promoted_in_place_of_a_lost_leader_leads_on() {
+    let Some(mut cluster) = started() else { return };
+    let old = cluster.wait_settled(30);
+    let others = cluster.others(old);
+    let (new, third) = (others[0], others[1]);
+    let [lost, name] = [old, new].map(|k| cluster.nodes[k].name.clone());
+    orders(&cluster, old, &["pause", "--wait"]);
+    cluster.nodes[old].kill();
+    promote_by_hand(&cluster, new);
+    let wrote = cluster.nodes[new].sql("INSERT INTO acked VALUES (7, 1) RETURNING id");
+    assert_eq!(wrote.as_deref(), Some("7"));
+    let postmaster = cluster.nodes[new].postmaster();
+    let line = format!("Second primary: {name}");
+    wait_until("it to be named", 10, || cluster.ctl(third, &["list"]).1.contains(&line));
+
+    let order: &[&str] = &["failover", "--force", "--candidate", &name, "--leader-is-down", &lost];
+    let (_, said) = cluster.ctl(third, order);
+    assert!(said.contains(&format!("Successfully failed over to \"{name}\"")), "{said}");
+    orders(&cluster, third, &["resume", "--wait"]);
+    cluster.start(old);
+    assert_eq!(cluster.wait_settled(60), new);
+    assert_eq!(cluster.nodes[new].postmaster(), postmaster);
+    cluster.wait_holds_everywhere(&BTreeSet::from([7]));
+}
+
+/// Spec: PA-14, PA-36, PA-39, PA-52.
+#[test]
+fn in_a_pause_what_is_ordered_works() {
+    let Some(mut cluster) = started() else { return };
+    let old = cluster.leader();
+    let new = cluster.others(old)[0];
+    orders(&cluster, old, &["pause", "--wait"]);
+    let names = |k: usize| cluster.nodes[k].name.clone();
+    let (from, to) = (names(old), names(new));
+    let ask = |body: Value| {
+        http::post(&cluster.nodes[old].rest(), "/switchover", &body.to_string()).expect("an answer")
+    };
+    let (code, said) = ask(json!({"leader": from}));
+    assert!(code == 400 && said.contains("specific candidate in a paused state"), "{said}");
+    let later = json!({"leader": from, "candidate": to, "scheduled_at": "2099-01-01T00:00:00Z"});
+    assert_eq!(ask(later).1, "Can't schedule switchover in the paused state");
+    let (code, said) = cluster.order_switchover(old, Some(new));
+    assert_eq!(code, 200, "{said}");
+    assert_eq!(
+        cluster.wait_settled(60),
+        new,
+        "the old one is back as a replica, by the same order"
+    );
+
+    eprintln!("the leader's machine is switched off for maintenance, and does not come back");
+    process::signal(cluster.nodes[new].postmaster().expect("it runs"), Signal::INT);
+    wait_until("the end", 10, || cluster.nodes[new].postmaster().is_none());
+    sleep(CYCLES);
+    assert!(cluster.nodes[new].postmaster().is_none(), "it was stopped by hand");
+    assert_eq!(cluster.nodes[new].stop(20), Some(0));
+    sleep(REPLACED);
+    assert_eq!(cluster.writable(), None, "nobody is chosen in a pause");
+    orders(&cluster, old, &["resume", "--wait"]);
+    assert_ne!(cluster.wait_writable(30), new);
+}
+
+/// Nothing starts by itself after a power failure in a pause; the primary that somebody starts leads on, and has a
+/// guard before the pause is over.
+/// Spec: PA-36, PA-38, PA-47, PA-4.
+#[test]
+fn a_primary_that_is_started_by_hand_leads_on() {
+    let Some(mut cluster) = started() else { return };
+    let leader = cluster.leader();
+    orders(&cluster, leader, &["pause", "--wait"]);
+    cluster.nodes[leader].kill();
+    cluster.start(leader);
+    wait_until("its daemon", 20, || cluster.nodes[leader].dump().is_some());
+    sleep(TTL);
+    assert!(cluster.nodes[leader].postmaster().is_none(), "nobody asked for it");
+    start_by_hand(&cluster, leader);
+    let armed = || cluster.nodes[leader].dump().unwrap_or_default()["guard"]["armed"] == true;
+    wait_until("an armed guard", 20, armed);
+    orders(&cluster, leader, &["resume", "--wait"]);
+    assert_eq!(cluster.wait_settled(30), leader);
+    cluster.nodes[leader].signal(Signal::STOP);
+    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    cluster.nodes[leader].signal(Signal::CONT);
+    assert_ne!(cluster.wait_settled(60), leader);
+}
+
+/// Returns when it takes writes, however long that takes.
+fn promote_by_hand(cluster: &Cluster, k: usize) {
+    wait_until("a standby to be promoted", 60, || {
+        cluster.nodes[k].sql("SELECT pg_promote(false)");
+        cluster.nodes[k].takes_writes()
+    });
+}
+
+fn start_by_hand(cluster: &Cluster, k: usize) {
+    let (data, log) = (cluster.nodes[k].data(), cluster.nodes[k].dir.join("by_hand.log"));
+    let program = bin_dir().expect("found before").join("pg_ctl");
+    let mut command = Command::new(&program);
+    if rustix::process::geteuid().is_root() {
+        command = Command::new("setpriv");
+        command.args(["--reuid=postgres", "--regid=postgres", "--init-groups"]).arg(&program);
+    }
+    let done =
+        command.arg("-w").arg("-D").arg(data).arg("-l").arg(log).arg("start").current_dir("/");
+    assert!(done.status().expect("it runs").success());
+}
+
+/// Spec: PA-46, PA-54.
+#[test]
+fn a_second_primary_is_named_and_stopped_only_by_name() {
+    let Some(cluster) = started() else { return };
+    let leader = cluster.wait_settled(30);
+    let other = cluster.others(leader)[0];
+    let name = cluster.nodes[other].name.clone();
+    orders(&cluster, leader, &["pause", "--wait"]);
+    promote_by_hand(&cluster, other);
+    let line = format!("Second primary: {name}");
+    wait_until("it to be named", 5, || cluster.ctl(leader, &["list"]).1.contains(&line));
+    let logged = || cluster.nodes[leader].said("runs as a primary beside the leader") > 0;
+    wait_until("the leader's log to name it", 5, logged);
+
+    let (_, said) = cluster.ctl(leader, &["resume"]);
+    assert!(said.contains(&format!("--demote {name}")), "{said}");
+    sleep(CYCLES);
+    let recovers = |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()");
+    assert_eq!(recovers(other).as_deref(), Some("f"), "nobody touches it");
+    orders(&cluster, leader, &["resume", "--wait", "--demote", &name]);
+    assert_eq!(cluster.wait_settled(60), leader);
+}

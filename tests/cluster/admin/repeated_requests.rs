@@ -1,0 +1,53 @@
+//! Orders of an operator, given again while they cannot be carried out yet.
+//!
+//! On a busy machine the arbiter may change at any time, and a member that has just started is not heard at once. A person
+//! would ask again; a test that asked once would take that for a fault.
+use serde_json::{Value, json};
+
+use crate::harness::cluster::{Cluster, wait_until};
+use crate::harness::http;
+
+impl Cluster {
+    /// Changes the dynamic configuration at this node.
+    #[track_caller]
+    pub fn configure(&self, k: usize, change: &Value) {
+        let (rest, change) = (self.nodes[k].rest(), change.to_string());
+        wait_until(&format!("{change} to be agreed on"), 60, || {
+            let answer = http::patch(&rest, "/config", &change);
+            told("PATCH /config", matches!(answer, Some((200, _))), &answer)
+        });
+    }
+
+    /// The answer to a switchover that has begun, from this leader to this candidate, if one is named.
+    #[track_caller]
+    pub fn order_switchover(&self, from: usize, to: Option<usize>) -> (u16, String) {
+        let mut order = json!({ "leader": self.nodes[from].name });
+        if let Some(to) = to {
+            order["candidate"] = json!(self.nodes[to].name);
+        }
+        let mut answer = None;
+        wait_until("a switchover to begin", 60, || {
+            answer = http::post(&self.nodes[from].rest(), "/switchover", &order.to_string());
+            let begins = |(code, said): &(u16, String)| *code != 412 && !said.contains("no quorum");
+            told("POST /switchover", answer.as_ref().is_some_and(begins), &answer)
+        });
+        answer.expect("it was given")
+    }
+
+    /// Another node leads then, whichever it is.
+    #[track_caller]
+    pub fn switch_over(&self) {
+        wait_until("a switchover", 60, || {
+            let (code, said) = self.ctl(self.leader(), &["switchover", "e2e", "--force"]);
+            told("ctl switchover", code == 0, &said)
+        });
+    }
+}
+
+/// Whether it is done; what was answered is shown where it is not.
+fn told(what: &str, is_done: bool, answer: &impl std::fmt::Debug) -> bool {
+    if !is_done {
+        eprintln!("{what}: {answer:?}");
+    }
+    is_done
+}

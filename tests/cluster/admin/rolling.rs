@@ -1,0 +1,96 @@
+//! What is changed node by node while the cluster takes writes: the program, and the password.
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+use surus::host::peer::{Access, Hello, Key, Peers};
+use surus::pure::config::HostPort;
+
+use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
+
+/// Output of a program's `--version`.
+fn version(program: &Path) -> String {
+    let output = Command::new(program).arg("--version").output().expect("it runs");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// `SURUS_BEFORE` names the program of the version before, which `scripts/test-clusters` builds;
+/// without it there is nothing to test. The leader is upgraded second, so that each version works
+/// under a leader of the other.
+/// Spec: CON-25.
+#[test]
+fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
+    let Some(before) = std::env::var_os("SURUS_BEFORE") else {
+        eprintln!("SKIPPED: SURUS_BEFORE names no program");
+        return;
+    };
+    assert_ne!(version(Path::new(&before)), version(&Node::program()));
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    for k in cluster.numbers() {
+        cluster.nodes[k].program = before.clone().into();
+        cluster.start(k);
+    }
+    let leader = cluster.wait_settled(60);
+    cluster.make_table();
+    let writers = cluster.writers();
+    let others = cluster.others(leader);
+    for k in [others[0], leader, others[1]] {
+        assert_eq!(cluster.nodes[k].stop(30), Some(0));
+        cluster.nodes[k].program = Node::program();
+        cluster.start(k);
+        cluster.wait_settled(60);
+        let settled = Instant::now();
+        wait_until("writes in a cluster of both", 60, || writers.acked_since(settled) > 50);
+        let (code, output) = cluster.ctl(k, &["members", "check"]);
+        assert_eq!(code, 0, "{output}");
+    }
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two writers at once");
+    cluster.wait_holds_everywhere(&seen.acked());
+    cluster.wait_same_rows();
+}
+
+/// The recipe of docs/security.md: no daemon is restarted, and no node accepts the old password afterwards.
+/// Spec: SEC-13.
+#[test]
+fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let (leader, writers) = (cluster.leader(), cluster.writers());
+    let (new, old) = ("a new long random word", "raft-geheim");
+    for raft in [
+        json!({"raft": {"password": new, "password_previous": old}}),
+        json!({"raft": {"password_previous": null}}),
+    ] {
+        for (k, node) in cluster.nodes.iter().enumerate() {
+            let reloaded = "was reloaded: in force: raft.password";
+            let before = node.said(reloaded);
+            cluster.edit(k, &raft);
+            node.signal(Signal::HUP);
+            wait_until("the reload", 10, || node.said(reloaded) > before);
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+    for node in &cluster.nodes {
+        let said = greet(&HostPort { host: node.at.host.clone(), port: node.at.raft }, old);
+        assert!(said.contains("passwords of the two nodes differ"), "{said}");
+    }
+    assert_eq!(cluster.wait_settled(20), leader, "the leader stays");
+    let seen = writers.stop();
+    assert!(seen.longest_gap().as_secs() < 2, "{:?}", seen.longest_gap());
+}
+
+/// What a node answers to who proves this password.
+fn greet(node: &HostPort, password: &str) -> String {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let key = Key::stretch(password, "service/e2e").expect("there is memory");
+        let own = HostPort { host: "127.0.0.1".into(), port: 0 };
+        let hello = Hello::new("service/e2e", 7, "stranger", "127.0.0.1:1");
+        let spawned = Peers::spawn(&own, hello, Access::Key(key.into())).await;
+        let (peers, mut events) = spawned.expect("it binds");
+        peers.set_targets(vec![node.clone()]);
+        format!("{:?}", events.recv().await)
+    })
+}

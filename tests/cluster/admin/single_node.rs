@@ -1,0 +1,400 @@
+//! One node alone: its scripts, its settings, its own restarts.
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command};
+use std::time::{Duration, SystemTime};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::scripts::{lines, script, scripts};
+use crate::harness::cluster::{Cluster, Spec, wait_until, wait_within};
+use crate::harness::sql::PASSWORD;
+use crate::harness::{http, process};
+
+pub fn alone(file: Value) -> Spec {
+    Spec { nodes: 1, file, ..Spec::default() }
+}
+
+fn patch(cluster: &Cluster, change: &Value) -> (u16, String) {
+    http::patch(&cluster.nodes[0].rest(), "/config", &change.to_string()).expect("an answer")
+}
+
+/// PostgreSQL accepts writes before the cluster is there: its roles and scripts are made by them.
+pub fn leads(cluster: &Cluster) -> bool {
+    http::get(&cluster.nodes[0].rest(), "/primary").is_some_and(|(code, _)| code == 200)
+}
+
+/// post_bootstrap once, then on_start with role primary once, nothing before.
+/// Spec: P-4, P-9, I-7, CB-1.
+#[test]
+fn scripts_are_told_of_the_birth_and_of_a_restart() {
+    let dir = scripts();
+    let born = script(dir.path(), "born", "");
+    let told = script(dir.path(), "told", "");
+    let file = json!({"bootstrap": {"post_bootstrap": born}, "postgresql": {"callbacks":
+        {"on_start": told, "on_stop": told, "on_restart": told, "on_role_change": told, "on_reload": told}}});
+    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
+    wait_until("the first word", 10, || !lines(&told).is_empty());
+    assert_eq!(lines(&told), ["on_start primary e2e"]);
+    let born = lines(&born);
+    assert!(born.len() == 1 && born[0].contains("dbname=postgres"), "{born:?}");
+    assert!(!born[0].contains("password"), "{born:?}");
+    let (code, text) = http::post(&cluster.nodes[0].rest(), "/restart", "{}").expect("it answers");
+    assert_eq!((code, text.as_str()), (200, "restarted successfully"));
+    wait_until("the second word", 10, || lines(&told).len() > 1);
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(lines(&told), ["on_start primary e2e", "on_restart primary e2e"]);
+    assert_eq!(http::post(&cluster.nodes[0].rest(), "/reload", "{}").map(|said| said.0), Some(202));
+    wait_until("the third word", 10, || lines(&told).len() > 2);
+    assert_eq!(lines(&told)[2], "on_reload primary e2e");
+}
+
+/// It would end with the daemon: half done it leaves the leader's address on this host.
+#[test]
+fn on_stop_is_done_before_the_daemon_ends() {
+    let dir = scripts();
+    let gone = script(dir.path(), "gone", "sleep 2; echo done >> $0.log");
+    let file = json!({"postgresql": {"callbacks": {"on_stop": gone}}});
+    let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
+    wait_until("a leader", 30, || leads(&cluster));
+    assert_eq!(cluster.nodes[0].stop(30), Some(0));
+    assert_eq!(lines(&gone).last().map(String::as_str), Some("done"));
+}
+
+/// A failing post_bootstrap is an attempt that failed: set aside, said, and tried again.
+/// The superuser's password, lent to the script, is not left in the passfile.
+/// Spec: P-5, X-1, X-2, X-3, X-5, EX-26, HK-5.
+#[test]
+fn a_failing_post_bootstrap_is_told_and_tried_again() {
+    let dir = scripts();
+    let flag = dir.path().join("now");
+    let had = dir.path().join("had");
+    let look = format!("cat $PGPASSFILE > {}; test -e {}", had.display(), flag.display());
+    let born = script(dir.path(), "born", &look);
+    let file = json!({"bootstrap": {"post_bootstrap": born}});
+    let Some(mut cluster) = Cluster::plan(alone(file)) else { return };
+    cluster.start(0);
+    wait_until("a first attempt", 60, || !lines(&born).is_empty());
+    let state = || http::get_json(&cluster.nodes[0].rest(), "/patroni").map(|b| b["state"].clone());
+    wait_until("its failure to be shown", 20, || state() == Some(json!("initdb failed")));
+    // On a busy machine the next attempt may be under way by now.
+    let aside = cluster.nodes[0].dir.join("data.failed");
+    wait_until("the attempt to be kept", 20, || aside.join("PG_VERSION").exists());
+    let has_password =
+        |path: &Path| fs::read_to_string(path).unwrap_or_default().contains(PASSWORD);
+    wait_until("the password to be lent", 20, || has_password(&had));
+    let passfile = cluster.nodes[0].dir.join("pgpass");
+    wait_until("the password to be taken back", 20, || !has_password(&passfile));
+    fs::write(&flag, "").expect("it can be written");
+    wait_until("the cluster", 60, || leads(&cluster));
+    assert!(lines(&born).len() > 1);
+    assert!(!has_password(&passfile), "it is left in the passfile");
+}
+
+/// An initdb that fails is said with its last words, kept for a look, and tried again.
+/// Spec: B-7, X-2.
+#[test]
+fn a_failing_initdb_is_told_and_tried_again() {
+    let dir = scripts();
+    let flag = dir.path().join("now");
+    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let program = cluster.count_initdb().with_file_name("bin").join("initdb");
+    let text = fs::read_to_string(&program).expect("it was written");
+    let fails = format!(
+        "test -e {} || {{ for to; do :; done; echo 15 > $to/PG_VERSION; \
+         echo 'initdb: error: out of rng' >&2; exit 7; }}\necho begun",
+        flag.display()
+    );
+    fs::write(&program, text.replacen("echo begun", &fails, 1)).expect("it can be written");
+    cluster.start(0);
+    let node = &cluster.nodes[0];
+    let state = || http::get_json(&node.rest(), "/patroni").map(|b| b["state"].clone());
+    wait_until("its failure to be shown", 20, || state() == Some(json!("initdb failed")));
+    let seen = http::get_json(&node.rest(), "/cluster").expect("a body");
+    let failure = seen["surus"]["initialize_failure"]["reason"].as_str().unwrap_or_default();
+    let said = "initdb ended with exit code 7: initdb: error: out of rng";
+    assert!(failure.contains(said), "{seen}");
+    let metric = "patroni_postgres_state{scope=\"e2e\",name=\"n1\"} 1\n";
+    wait_until("the metrics to show it", 20, || {
+        http::get(&node.rest(), "/metrics").is_some_and(|(_, metrics)| metrics.contains(metric))
+    });
+    let aside = node.dir.join("data.failed/PG_VERSION");
+    wait_until("the attempt to be kept", 20, || aside.exists());
+    fs::write(&flag, "").expect("it can be written");
+    wait_until("the cluster", 60, || leads(&cluster));
+}
+
+/// Directories that PostgreSQL and its tools write to are made; where that cannot be, the daemon
+/// ends before it begins anything, and names the key.
+/// Spec: EX-8.
+#[test]
+fn directories_that_are_missing_are_made_or_named() {
+    let Some(mut cluster) = Cluster::plan(alone(json!({}))) else { return };
+    let (dir, data) = (cluster.nodes[0].dir.clone(), cluster.nodes[0].data());
+    let (deep, sockets) = (dir.join("deep/er/pgpass"), dir.join("sock/et"));
+    let with = |pgpass: &Path, sockets: &Path| {
+        json!({"postgresql": {"pgpass": pgpass,
+            "parameters": {"unix_socket_directories": sockets}}})
+    };
+    let under_a_file = cluster.nodes[0].config().join("x");
+    let wrong = [
+        ("postgresql.pgpass", with(&under_a_file, &sockets)),
+        ("unix_socket_directories", with(&deep, &under_a_file)),
+        ("unix_socket_directories", with(&deep, Path::new("/proc"))),
+    ];
+    for (key, file) in wrong {
+        cluster.edit(0, &file);
+        cluster.start(0);
+        assert_eq!(cluster.nodes[0].wait_exit(10), Some(1));
+        let text = cluster.nodes[0].log_text();
+        let said = text.lines().last().unwrap_or_default();
+        assert!(said.contains(&format!("{key}: /")), "{said}");
+        assert!(fs::read_dir(&data).expect("it is there").next().is_none());
+    }
+    cluster.edit(0, &with(&deep, &sockets));
+    cluster.start(0);
+    wait_until("the cluster", 60, || leads(&cluster));
+    assert!(deep.parent().is_some_and(Path::is_dir));
+    let socket = format!(".s.PGSQL.{}", cluster.nodes[0].at.postgresql);
+    assert!(sockets.join(socket).exists());
+}
+
+/// Spec: PR-1, PR-4, PR-16.
+#[test]
+fn what_postgresql_cannot_read_is_refused_or_left_out() {
+    let file = json!({"postgresql": {"parameters": {"shared_bufers": "1GB", "work_mem": "banana",
+        "data_directory": "/nowhere", "maintenance_work_mem": "20MB"}}});
+    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
+    wait_until("the cluster", 60, || leads(&cluster));
+    let node = &cluster.nodes[0];
+    let show = |name: &str| node.sql(&format!("SHOW {name}"));
+    assert_eq!(show("maintenance_work_mem").as_deref(), Some("20MB"));
+    assert_eq!(show("work_mem").as_deref(), Some("4MB"));
+    assert_eq!(show("data_directory").as_deref(), node.data().to_str());
+    for name in ["shared_bufers", "work_mem", "data_directory"] {
+        assert!(node.said(&format!("postgresql.parameters.{name}")) > 0, "{name}");
+    }
+    let bad = [
+        json!({"postgresql": {"parameters": {"nosuch": 1}}}),
+        json!({"postgresql": {"parameters": {"work_mem": "abc"}}}),
+        json!({"postgresql": {"pg_hba": [1]}}),
+        json!({"postgresql": {"pg_hba": ["hots all all all md5"]}}),
+    ];
+    for change in bad {
+        let (code, text) = patch(&cluster, &change);
+        assert_eq!(code, 400, "{change}: {text}");
+    }
+    let good =
+        json!({"postgresql": {"parameters": {"deadlock_timeout": "2s", "max_connections": 50}}});
+    assert_eq!(patch(&cluster, &good).0, 200);
+    wait_until("the reload", 10, || show("deadlock_timeout").as_deref() == Some("2s"));
+    let pending = || http::get_json(&node.rest(), "/patroni").map(|b| b["pending_restart"].clone());
+    wait_until("the pending restart", 10, || pending() == Some(json!(true)));
+    let body = json!({"restart_pending": true}).to_string();
+    assert_eq!(http::post(&node.rest(), "/restart", &body).expect("an answer").0, 200);
+    assert_eq!(show("max_connections").as_deref(), Some("50"));
+}
+
+/// Spec: SD-7, SD-8.
+#[test]
+fn a_scheduled_restart_keeps_its_conditions() {
+    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    wait_until("the cluster", 60, || leads(&cluster));
+    let node = &cluster.nodes[0];
+    let before = node.postmaster();
+    let ask =
+        |body: Value| http::post(&node.rest(), "/restart", &body.to_string()).expect("answer");
+    let status = |key: &str| http::get_json(&node.rest(), "/patroni").map(|b| b[key].clone());
+    let (shown, begun) = (|| status("scheduled_restart"), || status("postmaster_start_time"));
+    let first = begun();
+    let never = json!({"schedule": in_s(6), "role": "replica"});
+    assert_eq!(ask(never.clone()), (202, "Restart scheduled".into()));
+    assert_eq!(ask(never).0, 409);
+    wait_until("it to be shown", 3, || shown().is_some_and(|s| s["role"] == "replica"));
+    wait_until("it to be over", 15, || shown().is_some_and(|s| s.is_null()));
+    assert_eq!(node.postmaster(), before, "a primary is no replica");
+    assert_eq!(ask(json!({"schedule": in_s(5), "role": "primary"})).0, 202);
+    wait_until("the restart", 20, || {
+        node.postmaster().is_some_and(|pid| Some(pid) != before) && node.sql("SELECT 1").is_some()
+    });
+    wait_until("it to be over", 15, || shown().is_some_and(|s| s.is_null()));
+    // The schedule is for the server that is known when it is made.
+    wait_until("the new server", 15, || {
+        begun().is_some_and(|at| at.is_string()) && begun() != first
+    });
+    assert_eq!(ask(json!({"schedule": in_s(12)})).0, 202);
+    wait_within("a restart before its time", 11, || ask(json!({})).0 == 200);
+    let since = node.postmaster();
+    let dropped = "PostgreSQL was started anew since: the scheduled restart is dropped";
+    wait_until("the schedule to be dropped", 20, || node.said(dropped) == 1);
+    assert_eq!(node.postmaster(), since, "what it was for is done");
+}
+
+fn in_s(s: u64) -> String {
+    let at = SystemTime::now() + Duration::from_secs(s);
+    jiff::Timestamp::try_from(at).expect("a time").to_string()
+}
+
+/// Spec: SD-10.
+#[test]
+fn a_scheduled_restart_outlives_the_daemon() {
+    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    wait_until("the cluster", 60, || leads(&cluster));
+    let before = cluster.nodes[0].postmaster();
+    let body = json!({"schedule": in_s(10)}).to_string();
+    let answer = http::post(&cluster.nodes[0].rest(), "/restart", &body).expect("an answer");
+    assert_eq!(answer, (202, "Restart scheduled".into()));
+    cluster.nodes[0].kill_daemon();
+    cluster.start(0);
+    wait_until("the restart", 30, || {
+        let now = cluster.nodes[0].postmaster();
+        now.is_some() && now != before && cluster.nodes[0].sql("SELECT 1").is_some()
+    });
+}
+
+#[test]
+fn a_daemon_killed_while_it_stops_lives_again() {
+    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    wait_until("the cluster", 60, || leads(&cluster));
+    cluster.nodes[0].signal(Signal::TERM);
+    std::thread::sleep(Duration::from_millis(30));
+    cluster.nodes[0].kill_daemon();
+    cluster.start(0);
+    cluster.wait_writable(30);
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(cluster.nodes[0].is_running(), "it was told to run");
+}
+
+#[test]
+fn an_idle_cluster_writes_nothing() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    std::thread::sleep(Duration::from_secs(4)); // the arbiter steps apart from the holder
+    let commit = || Some(cluster.nodes[0].dump()?["raft"]["commit"].clone());
+    let is_idle = || {
+        let before = commit();
+        // What a daemon looks at every ten seconds, it looks at meanwhile.
+        std::thread::sleep(Duration::from_secs(12));
+        before.is_some() && commit() == before
+    };
+    // On a busy machine the arbiter may change at any time, and each one makes an entry.
+    assert!((0..4).any(|_| is_idle()), "it writes every 12 s");
+}
+
+/// Passwords are in the file, and nowhere else that anybody reads.
+#[test]
+fn no_password_gets_out() {
+    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let node = &cluster.nodes[0];
+    let dump = node.dump().expect("a dump").to_string();
+    let answers = ["/patroni", "/cluster", "/config", "/metrics"]
+        .map(|path| http::get(&node.rest(), path).expect("an answer").1);
+    let argv: String = crate::harness::process::of(&node.dir)
+        .into_iter()
+        .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok())
+        .collect();
+    let texts = [node.log_text(), dump, argv, answers.concat()];
+    for secret in [crate::harness::sql::PASSWORD, "repl-geheim", "rewind-geheim", "raft-geheim"] {
+        for text in &texts {
+            assert!(!text.contains(secret), "{secret} is in: {text}");
+        }
+    }
+}
+
+/// Spec: SEC-34.
+#[test]
+fn a_dump_of_a_stopped_node_tells_no_secret() {
+    let parameters = json!({"archive_command": "PGPASSWORD=archive-geheim true"});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
+    let Some(mut cluster) = Cluster::start_all(alone(file)) else { return };
+    wait_until("the cluster", 60, || leads(&cluster));
+    assert_eq!(cluster.nodes[0].stop(30), Some(0));
+    let (_, dump) = cluster.surus(&["dump", "--json", "-c"], 0);
+    assert!(dump.contains("archive_command") && !dump.contains("archive-geheim"), "{dump}");
+}
+
+/// A child that a postmaster forked just before it was killed looks like a postmaster until it ends.
+/// Whoever took it for one would wait for a server that never comes.
+#[test]
+fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
+    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    let node = &cluster.nodes[0];
+    for lives_s in ["0.05", "0.4", "1.2"] {
+        wait_until("the lead", 20, || leads(&cluster));
+        let postmaster = node.postmaster().expect("it runs");
+        let mut child = looks_like_a_postmaster(&node.data(), &node.dir, lives_s);
+        process::signal(postmaster, Signal::KILL);
+        wait_until("another postmaster", 20, || {
+            leads(&cluster) && node.postmaster().is_some_and(|pid| pid != postmaster)
+        });
+        wait_until("writes", 5, || {
+            node.sql("INSERT INTO acked VALUES (1, 0) RETURNING id").is_some()
+        });
+        child.wait().expect("it is ours");
+    }
+}
+
+/// A process of the server program's name that stands in the data directory and has no title.
+fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
+    let program = dir.join("postgres");
+    fs::copy("/bin/sleep", &program).expect("it can be copied");
+    let mut command = Command::new(program);
+    command.arg(lives_s).current_dir(data).spawn().expect("it starts")
+}
+
+/// A second daemon would stop the server with which the first one leads.
+#[test]
+fn a_second_daemon_on_the_same_data_is_refused() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..alone(json!({})) }) else { return };
+    let data = cluster.nodes[0].data();
+    for k in cluster.numbers() {
+        let change = json!({"raft": {"partner_addrs": []}, "postgresql": {"data_dir": data}});
+        cluster.edit(k, &change);
+    }
+    cluster.start(0);
+    wait_until("a leader", 30, || leads(&cluster));
+    let postmaster = cluster.nodes[0].postmaster();
+    cluster.start(1);
+    assert_eq!(cluster.nodes[1].wait_exit(60), Some(1));
+    assert!(cluster.nodes[1].said("another Surus daemon works on") > 0);
+    assert!(leads(&cluster) && cluster.nodes[0].postmaster() == postmaster);
+}
+
+/// Spec: CL-1, CL-2, CL-3.
+#[test]
+fn query_asks_only_a_member_that_has_the_wanted_role() {
+    let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    wait_until("a leader", 30, || leads(&cluster));
+    let ask = |role: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        command.args(["ctl", "-c"]).arg(cluster.nodes[0].config());
+        command.args(["query", "-U", "postgres", "-c", "SELECT 6 * 7 AS answer", "-r", role]);
+        let output = command.env("PGPASSWORD", PASSWORD).output().expect("it runs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    assert_eq!(ask("primary"), "answer\n42\n");
+    assert!(ask("replica").contains("No connection to role replica is available"));
+    let said = |sql: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        command.args(["ctl", "--strict", "-c"]).arg(cluster.nodes[0].config());
+        command.args(["query", "-U", "postgres", "-c", sql]).env("PGPASSWORD", PASSWORD);
+        let output = command.output().expect("it runs");
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    let leads = said("SELECT NOT pg_is_in_recovery() AS leads, 1::int8, null AS x");
+    assert_eq!(leads, (Some(0), "leads\tint8\tx\nTrue\t1\tNone\n".into()));
+    assert_eq!(said("SELECT 1 AS one WHERE false"), (Some(0), "one\n".into()));
+    assert_eq!(said("SELECT 1 AS one; SELECT true AS two"), (Some(0), "two\nt\n".into()));
+    let (code, done) = said("CREATE DATABASE gone");
+    assert!(code == Some(0) && done[19..] == *"\tERROR, SQLSTATE: no results to fetch\n", "{done}");
+    assert!(said("SELECT * FROM nowhere").1.ends_with("\tERROR, SQLSTATE: 42P01\n"));
+    // A user's statement finds the user's tables, and needs no rights of a superuser.
+    cluster.nodes[0].sql("CREATE TABLE mine AS SELECT 7 AS seven");
+    cluster.nodes[0].sql("GRANT SELECT ON mine TO PUBLIC");
+    cluster.nodes[0].sql(&format!("CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+    command.args(["ctl", "-c"]).arg(cluster.nodes[0].config());
+    command.args(["query", "-U", "app", "-d", "postgres", "-c", "SELECT * FROM mine"]);
+    let output = command.env("PGPASSWORD", PASSWORD).output().expect("it runs");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "seven\n7\n");
+}

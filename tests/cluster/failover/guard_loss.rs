@@ -1,0 +1,42 @@
+//! One signal reaches both the leader's daemon and its guard, as that of `pkill surus` does, and not PostgreSQL.
+use rustix::process::Signal;
+
+use super::moved_data_dir::guard;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::process;
+
+/// Another node leads, and never beside the first. Returns that one, and the two processes.
+fn signal_both(cluster: &Cluster, signal: Signal) -> (usize, [i32; 2]) {
+    let old = cluster.leader();
+    let writers = cluster.further_writers(old);
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+    let both = [cluster.nodes[old].daemon(), guard(cluster, old).expect("it is guarded")];
+    both.iter().for_each(|pid| process::signal(*pid, signal));
+    let leads =
+        |k: usize| cluster.nodes[k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f");
+    wait_until("another to lead", 40, || cluster.others(old).into_iter().any(leads));
+    assert!(!leads(old), "two primaries after {signal:?}");
+    assert_eq!(writers.stop().overlap_ms(), 0, "two writers at once");
+    (old, both)
+}
+
+/// Promises P1 and P7.
+#[test]
+fn a_leader_whose_daemon_and_guard_are_killed_stops_writing() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let (old, _) = signal_both(&cluster, Signal::KILL);
+    cluster.nodes[old].reap();
+    cluster.start(old);
+    assert_ne!(cluster.wait_settled(60), old);
+    cluster.wait_same_rows();
+}
+
+/// Promises P1 and P7.
+#[test]
+fn a_leader_whose_daemon_and_guard_are_stopped_stops_writing() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let (old, both) = signal_both(&cluster, Signal::STOP);
+    both.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
+    assert_ne!(cluster.wait_settled(60), old);
+    cluster.wait_same_rows();
+}

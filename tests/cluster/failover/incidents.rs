@@ -1,0 +1,108 @@
+//! What has taken public clusters down elsewhere, each with the test that is about it. Others stand where
+//! their fault is: a session from before a cut that goes on committing in `partition`, an archive in which a
+//! dead leader's timeline ends in `rewind`.
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::time::Instant;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::disk::{Loop, make_image, or_skipped};
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::process;
+use crate::replication::sync::synchronous;
+
+/// A disk of its own for this node's data directory; `None` where there are no loop devices.
+fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
+    let node = &cluster.nodes[k];
+    let image = node.dir.join("disk");
+    let disk = make_image(&image, 600).and_then(|()| Loop::attach(&image, node.data()));
+    let disk = or_skipped(disk, "no disk can be frozen here")?;
+    fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has it");
+    cluster.give_away(&disk.mount);
+    fs::set_permissions(&disk.mount, fs::Permissions::from_mode(0o700)).expect("chmod");
+    Some(disk)
+}
+
+/// The leader's storage hangs and its daemon dies, while its processes cannot even be killed and its
+/// walsenders go on: another node leads, and the replicas follow that one.
+#[test]
+fn a_primary_whose_storage_is_dead_is_replaced_and_comes_back() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let disks: Option<Vec<Loop>> =
+        cluster.numbers().into_iter().map(|k| data_disk(&cluster, k)).collect();
+    let Some(disks) = disks else { return };
+    (0..3).for_each(|k| cluster.start(k));
+    cluster.wait_settled(60);
+    cluster.make_table();
+    storage_dies(&mut cluster, &disks, true);
+    eprintln!("the daemon lives, and PostgreSQL answers its questions from memory");
+    storage_dies(&mut cluster, &disks, false);
+    drop(cluster);
+    drop(disks);
+}
+
+fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
+    let old = cluster.wait_settled(60);
+    let writers = cluster.further_writers(old);
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+    let died = Instant::now();
+    let frozen = disks[old].freeze().expect("it can be frozen");
+    if with_its_daemon {
+        cluster.nodes[old].kill_daemon();
+    }
+    let others = cluster.others(old);
+    let leads =
+        |k: &usize| cluster.nodes[*k].sql("SELECT pg_is_in_recovery()").as_deref() == Some("f");
+    wait_until("another to lead", 30, || others.iter().any(leads));
+    let new = *others.iter().find(|k| leads(k)).expect("just seen");
+    eprintln!("another node takes writes after {:?}", died.elapsed());
+    wait_until("the replica to follow it", 30, || !cluster.streaming_from(new).is_empty());
+    drop(frozen);
+    if with_its_daemon {
+        cluster.start(old);
+    }
+    assert_ne!(cluster.wait_settled(60), old);
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    cluster.wait_same_rows();
+}
+
+/// Backup tools want their login in the environment of the whole service, and every replica was refused with
+/// it. Source: fly-apps/postgres-ha#94, patroni/patroni#1489.
+#[test]
+fn a_login_in_the_services_environment_is_not_that_of_the_standbys() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let login = [("PGPASSWORD", "of-a-backup-tool"), ("PGHOSTADDR", "127.0.0.9")];
+    (0..3).for_each(|k| cluster.start_with(k, &login));
+    cluster.wait_settled(60);
+}
+
+/// A new leader in strict synchronous mode commits nothing until a standby streams, and the only one that
+/// may has to be rewound from it first.
+#[test]
+fn a_strict_leader_whose_only_standby_needs_a_rewind_gets_it_back() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    cluster.edit(2, &json!({"tags": {"nofailover": true, "nosync": true}}));
+    (0..3).for_each(|k| cluster.start(k));
+    let old = cluster.wait_settled(60);
+    cluster.make_table();
+    cluster.configure(old, &json!({"synchronous_mode": true, "synchronous_mode_strict": true}));
+    wait_until("a synchronous standby", 20, || synchronous(&cluster, old).len() == 1);
+    for pid in process::of(&cluster.nodes[old].data()) {
+        if process::title(pid).contains("walsender") {
+            process::signal(pid, Signal::STOP);
+        }
+    }
+    let lonely = "SET synchronous_commit = local; INSERT INTO acked VALUES (1)";
+    cluster.nodes[old].column(lonely).expect("it takes writes");
+    cluster.nodes[old].kill();
+    wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != old));
+    cluster.start(old);
+    let new = cluster.wait_settled(60);
+    wait_until("a commit", 20, || {
+        cluster.nodes[new].sql("INSERT INTO acked VALUES (2) RETURNING id").as_deref() == Some("2")
+    });
+    cluster.wait_same_rows();
+}

@@ -1,0 +1,110 @@
+//! The leader's processes die or hang one by one; the machine they run on stays.
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::writers::Writers;
+use crate::harness::{http, process};
+
+#[test]
+fn a_killed_postmaster_is_restarted_in_place() {
+    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let leader = cluster.leader();
+    let timeline = cluster.timeline(leader);
+    let writers = cluster.writers();
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    let killed = Instant::now();
+    process::signal(cluster.nodes[leader].postmaster().expect("it runs"), Signal::KILL);
+    wait_until("writes after the kill", 20, || writers.acked_since(killed) > 50);
+
+    let seen = writers.stop();
+    assert_eq!(cluster.wait_settled(30), leader);
+    assert_eq!(cluster.timeline(leader), timeline, "restarted in place, not promoted");
+    assert_eq!(seen.overlap_ms(), 0);
+    cluster.wait_holds_everywhere(&seen.acked());
+    eprintln!("no acknowledged write for {:?}", seen.longest_gap());
+}
+
+#[test]
+fn a_daemon_that_returns_within_ttl_costs_no_write() {
+    // Time for a daemon that starts slowly, and no more than the test can wait out.
+    let spec = Spec { ttl_s: 15, ..Spec::default() };
+    let ttl = Duration::from_secs(spec.ttl_s.into());
+    let Some(mut cluster) = Cluster::start_all(spec) else { return };
+    let leader = cluster.leader();
+    let (timeline, pid) = (cluster.timeline(leader), cluster.nodes[leader].postmaster());
+    assert!(pid.is_some());
+    let writers = Writers::patient(&cluster.addresses());
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    let killed = Instant::now();
+    cluster.nodes[leader].kill_daemon();
+    std::thread::sleep(Duration::from_millis(500));
+    cluster.start(leader);
+    std::thread::sleep(ttl);
+
+    assert_eq!(cluster.wait_settled(30), leader);
+    let failures = writers.failures(leader, killed);
+    assert!(failures.is_empty(), "{} failed, first {:?}", failures.len(), failures[0]);
+    assert_eq!(cluster.nodes[leader].postmaster(), pid, "PostgreSQL was not touched");
+    assert_eq!(cluster.timeline(leader), timeline);
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0);
+    cluster.wait_holds_everywhere(&seen.acked());
+}
+
+#[test]
+fn a_frozen_daemon_loses_the_lead_and_rejoins() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let writers = cluster.writers();
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    let frozen = Instant::now();
+    cluster.nodes[leader].signal(Signal::STOP);
+    wait_until("another node to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    eprintln!("another node takes writes after {:?}", frozen.elapsed());
+    wait_until("the guard to stop PostgreSQL", 10, || cluster.nodes[leader].postmaster().is_none());
+    cluster.nodes[leader].signal(Signal::CONT);
+
+    assert_ne!(cluster.wait_settled(60), leader);
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    // The guard stops PostgreSQL in the middle of its work, and replication is asynchronous.
+    cluster.wait_holds_everywhere(&seen.acked_before(frozen));
+    cluster.wait_same_rows();
+}
+
+/// The time of each phase of a failover is known afterwards, on every member.
+#[test]
+fn the_phases_of_a_failover_are_recorded() {
+    // One arbiter has to see them all: with a longer ttl it is not replaced for a moment's silence.
+    let spec = Spec { ttl_s: 12, ..Spec::default() };
+    let ttl_ms = u64::from(spec.ttl_s) * 1000;
+    let Some(mut cluster) = Cluster::start_all(spec) else { return };
+    let leader = cluster.wait_settled(30);
+    // An arbiter that is lost with the leader times nothing.
+    let is_apart = || cluster.ctl(leader, &["arbiter"]).1.contains("no single loss costs both");
+    wait_until("the arbiter to be another node", 60, is_apart);
+    let killed = Instant::now();
+    cluster.nodes[leader].kill();
+    let next = cluster.wait_writable(30);
+    let changes = |k: usize| http::get_json(&cluster.nodes[k].rest(), "/leader-changes");
+    let all = cluster.others(leader).into_iter();
+    for k in all {
+        let known = || changes(k).is_some_and(|c| c.as_array().is_some_and(|c| c.len() == 1));
+        wait_until("the phases", 20, known);
+    }
+    let known = killed.elapsed().as_millis() as u64;
+    let change = changes(next).expect("an answer")[0].clone();
+    assert_eq!(change["leader"], *cluster.nodes[next].name, "{change}");
+    let names = ["lease_over", "positions", "granted", "promoted", "writable"];
+    let phases = names.map(|name| change["phases_ms"][name].as_u64().expect(name));
+    assert!(phases.is_sorted() && phases[0] > ttl_ms * 2 / 3, "{change}");
+    // It counts from the last sign of the leader, a heartbeat before its death, or more on a busy machine.
+    assert!(phases[4] < known + 5000, "known after {known} ms: {change}");
+    let (code, shown) = cluster.ctl(next, &["history", "--phases", "-f", "tsv"]);
+    assert!(code == 0 && shown.contains(&phases[2].to_string()), "{shown}");
+}

@@ -1,0 +1,12 @@
+//! Tests of failover and switchover when processes, hosts or networks fail.
+pub(crate) mod dead_peers;
+pub(crate) mod guard_loss;
+pub(crate) mod incidents;
+pub(crate) mod leader_loss;
+pub(crate) mod moved_data_dir;
+pub(crate) mod node_loss;
+pub(crate) mod partition;
+pub(crate) mod silent_hosts;
+pub(crate) mod switchover;
+pub(crate) mod watchdog;
+pub(crate) mod witness;

@@ -1,0 +1,153 @@
+//! All processes of a node end at once, as when its power fails, or stand still, as when it is
+//! suspended; later it returns.
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::process;
+use crate::harness::sql::Sql;
+use crate::harness::writers::Writers;
+use crate::replication::sync::synchronous;
+use crate::tracer::Traced;
+
+/// What a primary leaves behind that died with writes nobody else has.
+struct Loss {
+    old: usize,
+    new: usize,
+    /// Rows that the others had, too.
+    shared: BTreeSet<u64>,
+}
+
+/// Rows that one replica has, and the other one has by now: on a busy machine either may still lack all of them.
+fn rows_of_both(cluster: &Cluster, [one, other]: [usize; 2]) -> BTreeSet<u64> {
+    let mut rows = BTreeSet::new();
+    wait_until("rows on both replicas", 10, || {
+        rows = cluster.stored(one);
+        !rows.is_empty() && rows.is_subset(&cluster.stored(other))
+    });
+    rows
+}
+
+/// Keeps the leader's last writes to itself, and kills the whole node.
+fn lose_leader(cluster: &mut Cluster, writers: &Writers) -> Loss {
+    let old = cluster.leader();
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+    let shared = rows_of_both(cluster, [0, 1].map(|nth| cluster.others(old)[nth]));
+    let data = cluster.nodes[old].data();
+    let senders: Vec<i32> = process::of(&data)
+        .into_iter()
+        .filter(|p| process::title(*p).contains("walsender"))
+        .collect();
+    assert!(!senders.is_empty(), "the leader streams");
+    senders.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+    std::thread::sleep(Duration::from_millis(300));
+    let alone = Instant::now();
+    wait_until("writes that are not replicated", 10, || writers.acked_since(alone) > 5);
+    let killed = Instant::now();
+    cluster.nodes[old].kill();
+    wait_until("another node to lead", 30, || cluster.writable().is_some_and(|k| k != old));
+    eprintln!("another node takes writes after {:?}", killed.elapsed());
+    let new = cluster.leader();
+    wait_until("new writes", 10, || writers.acked_since(killed) > 50);
+    Loss { old, new, shared }
+}
+
+fn assert_returned(cluster: &mut Cluster, writers: Writers, loss: &Loss) {
+    cluster.start(loss.old);
+    assert_eq!(cluster.wait_settled(90), loss.new);
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    cluster.wait_holds_everywhere(&loss.shared);
+    cluster.wait_same_rows();
+}
+
+fn spec(use_pg_rewind: bool) -> Spec {
+    Spec { use_pg_rewind, ..Spec::default() }
+}
+
+/// Spec: RW-1, RW-7.
+#[test]
+fn a_dead_primary_returns_by_pg_rewind() {
+    let Some(mut cluster) = Cluster::start_all(spec(true)) else { return };
+    let writers = cluster.writers();
+    let loss = lose_leader(&mut cluster, &writers);
+    assert_returned(&mut cluster, writers, &loss);
+    assert!(cluster.nodes[loss.old].said("rewinding") > 0, "it diverged and was rewound");
+    assert_eq!(aside(&cluster, loss.old), 0, "nothing was moved aside");
+}
+
+/// Spec: RW-3, PR-15.
+#[test]
+fn without_pg_rewind_its_data_is_moved_aside() {
+    let Some(mut cluster) = Cluster::start_all(spec(false)) else { return };
+    let writers = cluster.writers();
+    let loss = lose_leader(&mut cluster, &writers);
+    assert_returned(&mut cluster, writers, &loss);
+    assert_eq!(cluster.nodes[loss.old].said("rewinding"), 0);
+    assert_eq!(aside(&cluster, loss.old), 1, "what only it had is kept");
+}
+
+/// Stops all processes of a node. The clock goes on, as it does for a machine that is suspended.
+fn suspend(dir: &Path) -> Vec<i32> {
+    let mut frozen = Vec::new();
+    loop {
+        let mut found = process::of(dir);
+        found.retain(|pid| !frozen.contains(pid));
+        if found.is_empty() {
+            return frozen;
+        }
+        found.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+        frozen.extend(found);
+    }
+}
+
+/// PostgreSQL goes on before its guard, which is the worst order: for a moment nothing keeps it
+/// from writing. In synchronous mode none of these writes is acknowledged, and the node comes back
+/// as a replica.
+/// Promises P2 and P7.
+#[test]
+fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
+    let file = json!({"bootstrap": {"dcs": {"synchronous_mode": true}}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..spec(true) }) else { return };
+    let old = cluster.wait_settled(30);
+    wait_until("a synchronous standby", 60, || synchronous(&cluster, old).len() == 1);
+    let at = cluster.address(old);
+    let session = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90)).expect("it runs");
+    let writers = cluster.writers();
+    wait_until("some writes", 30, || writers.acked().len() > 50);
+
+    let guard = Traced::stop(super::moved_data_dir::guard(&cluster, old).expect("it is guarded"));
+    let frozen = suspend(&cluster.nodes[old].dir);
+    let suspended = Instant::now();
+    let late = std::thread::spawn(move || session.value("INSERT INTO acked VALUES (-1, 0)"));
+    wait_until("another node to lead", 60, || cluster.writable().is_some_and(|k| k != old));
+    let new = cluster.leader();
+    wait_until("new writes", 60, || writers.acked_since(suspended) > 50);
+    let (server, rest): (Vec<i32>, Vec<i32>) =
+        frozen.into_iter().partition(|pid| process::title(*pid).contains("postgres"));
+    assert!(server.len() > 4 && rest.len() > 1, "PostgreSQL {server:?}, daemon and guard {rest:?}");
+    server.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
+    std::thread::sleep(Duration::from_millis(300));
+    drop(guard);
+    rest.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
+
+    let late = late.join().expect("it ends");
+    assert!(late.is_err(), "a session from before was told that its write is done");
+    assert_eq!(cluster.wait_settled(60), new);
+    let seen = writers.stop();
+    assert_eq!(seen.nodes_since(suspended), BTreeSet::from([new]), "who acknowledged writes");
+    cluster.wait_holds_everywhere(&seen.acked());
+    cluster.wait_same_rows();
+}
+
+/// Whole data directories beside the node's own.
+fn aside(cluster: &Cluster, k: usize) -> usize {
+    let entries = fs::read_dir(&cluster.nodes[k].dir).expect("it is there").flatten();
+    let beside = entries.map(|e| e.path()).filter(|path| *path != cluster.nodes[k].data());
+    beside.filter(|path| path.join("global/pg_control").exists()).count()
+}

@@ -1,0 +1,109 @@
+//! Partitions, in both directions and in one: see `network`.
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::witness::{GOES_ON, PROMISED_S};
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::harness::network::Network;
+
+/// ttl of a leader that is to outlive the loss of the arbiter, which a replica may be, on a machine that stands still
+/// during the election of the next one.
+const OUTLIVES: Duration = Duration::from_secs(12);
+
+#[test]
+fn partitions_never_make_two_writers() {
+    let Some(network) = Network::make(3) else { return };
+    let Some(mut cluster) = network.plan(Spec::default()) else { return };
+    (0..3).for_each(|k| cluster.start(k));
+    cluster.wait_settled(120);
+    cluster.make_table();
+    let writers = cluster.writers();
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    eprintln!("the leader is cut off, both directions");
+    leader_is_cut_off(&cluster, &network, |leader, _| network.cut_off(leader));
+    eprintln!("the leader cannot send");
+    leader_is_cut_off(&cluster, &network, |leader, other| network.cut(leader, other));
+    eprintln!("nobody can send to the leader");
+    leader_is_cut_off(&cluster, &network, |leader, other| network.cut(other, leader));
+
+    let leader = cluster.leader();
+    lease_lasts(&cluster, leader, OUTLIVES);
+    let replica = cluster.others(leader)[0];
+    let cut = Instant::now();
+    network.cut_off(replica);
+    wait_until("writes to go on", 60, || writers.acked_since(cut + OUTLIVES) > 20);
+    network.heal();
+    assert_eq!(cluster.wait_settled(60), leader, "a replica that was cut off changes nothing");
+
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    cluster.wait_same_rows();
+}
+
+/// Gives the cluster this ttl, and waits until the leader's lease has it.
+fn lease_lasts(cluster: &Cluster, leader: usize, ttl: Duration) {
+    cluster.configure(leader, &json!({"ttl": ttl.as_secs()}));
+    let left_ms = || {
+        let shown = http::get_json(&cluster.nodes[leader].rest(), "/patroni").unwrap_or_default();
+        shown["surus"]["lease_deadline_ms"].as_u64().unwrap_or_default()
+    };
+    let before_ms = u64::from(Spec::default().ttl_s) * 1000;
+    wait_until("the longer lease", 20, || left_ms() > before_ms);
+}
+
+fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, usize)) {
+    let leader = cluster.leader();
+    let began = Instant::now();
+    cluster.others(leader).into_iter().for_each(|other| cut(leader, other));
+    wait_until("the other side to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
+    eprintln!("the other side takes writes after {:?}", began.elapsed());
+    std::thread::sleep(Duration::from_secs(1)); // in which both would write
+    network.heal();
+    cluster.wait_settled(60);
+}
+
+/// As by a firewall's new rule: no majority is left, and the other server promises over REST. Its slots follow
+/// meanwhile.
+/// Spec: FS-6, FS-27.
+#[test]
+fn a_leader_goes_on_where_only_the_raft_port_is_cut_off() {
+    let Some(network) = Network::make(2) else { return };
+    let spec = Spec { nodes: 2, ttl_s: PROMISED_S, ..Spec::default() };
+    let Some(mut cluster) = network.plan(spec) else { return };
+    (0..2).for_each(|k| cluster.start(k));
+    cluster.wait_settled(120);
+    cluster.make_table();
+    let leader = cluster.leader();
+    let slots = json!({"archive": {"type": "physical"}});
+    cluster.configure(leader, &json!({"failsafe_mode": true, "slots": slots}));
+    let rest = cluster.nodes[leader].rest();
+    let named = || http::get_json(&rest, "/failsafe").and_then(|map| Some(map.as_object()?.len()));
+    wait_until("both servers to be named", 20, || named() == Some(2));
+    let slot = |k: usize| {
+        let at = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'archive'";
+        cluster.nodes[k].sql(at)
+    };
+    wait_until("the slot on both", 20, || slot(0).is_some() && slot(1).is_some());
+
+    (0..2).for_each(|k| network.shut_port(k, cluster.address(1 - k).raft));
+    let until = Instant::now() + GOES_ON;
+    while Instant::now() < until {
+        let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
+        assert_eq!(wrote.as_deref(), Some("1"), "it goes on");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let reads = "SELECT pg_replication_slot_advance('archive', pg_current_wal_flush_lsn())";
+    assert!(cluster.nodes[leader].sql(reads).is_some());
+    let moved = slot(leader).expect("it is there");
+    let follows = || slot(1 - leader).as_ref() == Some(&moved);
+    wait_until("the other server's slot to follow", 20, follows);
+
+    (0..2).for_each(|k| network.open_port(k, cluster.address(1 - k).raft));
+    // All looks settled before a majority has found together again.
+    let is_over = || cluster.nodes[leader].said("failsafe mode was active for") > 0;
+    wait_until("the end of the mode", 20, is_over);
+    assert_eq!(cluster.wait_settled(60), leader);
+}

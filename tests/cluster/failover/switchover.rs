@@ -1,0 +1,64 @@
+//! Planned exchanges that cannot be finished.
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::sql::Sql;
+use crate::harness::{http, process};
+use crate::replication::sync::process_of;
+
+/// No standby receives the last commits, and no mode protects them: the leader goes on.
+/// Spec: SW-8.
+#[test]
+fn a_switchover_without_a_standby_that_follows_loses_no_commit() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.wait_settled(30);
+    cluster.make_table();
+    let replicas = cluster.others(leader);
+    let frozen: Vec<i32> =
+        replicas.iter().map(|k| process_of(&cluster, *k, "walreceiver")).collect();
+    frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+    let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (7, 1) RETURNING id");
+    assert_eq!(wrote.as_deref(), Some("7"));
+    let answer = cluster.order_switchover(leader, Some(replicas[0]));
+    frozen.iter().for_each(|pid| process::signal(*pid, Signal::CONT));
+    let (code, text) = &answer;
+    assert!(*code == 503 && text.starts_with("Switchover failed: "), "{answer:?}");
+    assert!(text.contains("has not received the primary's latest WAL"), "{text}");
+    let writes = cluster.wait_writable(40);
+    assert_eq!(
+        cluster.nodes[writes].sql("SELECT id FROM acked").as_deref(),
+        Some("7"),
+        "{answer:?}"
+    );
+    wait_until("the row everywhere", 40, || {
+        (0..3).all(|k| cluster.nodes[k].sql("SELECT id FROM acked").as_deref() == Some("7"))
+    });
+}
+
+/// One standby has paused replay, and a query blocks replay on the other one.
+#[test]
+fn switchover_to_blocked_standby_leaves_primary_running() {
+    let parameters = json!({"max_standby_streaming_delay": -1});
+    let file = json!({"postgresql": {"parameters": parameters}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
+    let leader = cluster.wait_settled(30);
+    let [paused, blocked] = [0, 1].map(|nth| cluster.others(leader)[nth]);
+    let (primary, reader) = (&cluster.nodes[leader], &cluster.nodes[blocked]);
+    let postmaster = primary.postmaster();
+    wait_until("the table", 30, || reader.sql("SELECT count(*) FROM acked").is_some());
+    cluster.nodes[paused].sql("SELECT pg_wal_replay_pause()");
+    let session = Sql::connect(&reader.at.host, reader.at.postgresql, Duration::from_secs(30));
+    let session = session.expect("the standby accepts connections");
+    session.value("BEGIN; LOCK acked IN ACCESS SHARE MODE").expect("the table exists");
+    primary.column("TRUNCATE acked").expect("the primary accepts writes");
+
+    let (code, text) = cluster.order_switchover(leader, Some(blocked));
+    assert!(code == 503 && text.contains("recovery conflict"), "{code} {text}");
+    let request = json!({"candidate": cluster.nodes[paused].name}).to_string();
+    let (code, text) = http::post(&primary.rest(), "/failover", &request).expect("an answer");
+    assert!(code == 412 && text.contains("replay is paused"), "{code} {text}");
+    assert_eq!(primary.postmaster(), postmaster);
+}

@@ -1,0 +1,124 @@
+//! The kernel's watchdog behind the guard; a pipe stands in its place.
+use std::fs::{File, OpenOptions};
+use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
+
+use serde_json::json;
+
+use crate::admin::single_node::alone;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::{http, process};
+
+/// The watchdog device of a node, as a pipe, and what was written to it.
+struct Device {
+    pipe: File,
+    said: String,
+    _place: tempfile::TempDir,
+}
+
+impl Device {
+    /// Starts one node that needs its device to lead, and waits until it leads and feeds the
+    /// device.
+    fn of_one_node() -> Option<(Cluster, Device)> {
+        let place = tempfile::tempdir().expect("a directory");
+        crate::harness::cluster::open_to_all(place.path());
+        let device = place.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &device, 0o600.into()).expect("a pipe");
+        let mut pipe = OpenOptions::new();
+        let pipe = pipe.read(true).write(true).custom_flags(libc::O_NONBLOCK);
+        let pipe = pipe.open(&device).expect("it opens");
+        let watchdog = json!({"mode": "required", "driver": "testing", "device": device});
+        // PostgreSQL is stopped long before the lease is over: a daemon that comes back needs time until then.
+        let spec = Spec { ttl_s: 30, ..alone(json!({ "watchdog": watchdog })) };
+        let mut cluster = Cluster::plan(spec)?;
+        cluster.give_away(&device);
+        cluster.start(0);
+        wait_until("it to lead", 30, || cluster.nodes[0].said("the leader with the lock") > 0);
+        let mut device = Device { pipe, said: String::new(), _place: place };
+        device.wait_fed("the device to be fed");
+        Some((cluster, device))
+    }
+
+    /// Reads what was written to the device since the last look.
+    fn look(&mut self) {
+        let mut text = [0; 4096];
+        let length = self.pipe.read(&mut text).unwrap_or(0);
+        self.said += &String::from_utf8_lossy(&text[..length]);
+    }
+
+    fn forget(&mut self) {
+        self.look();
+        self.said.clear();
+    }
+
+    /// Waits until the device was opened anew, and fed since.
+    #[track_caller]
+    fn wait_fed(&mut self, what: &str) {
+        wait_until(what, 10, || {
+            self.look();
+            self.said.starts_with("Ctimeout=") && self.said.ends_with("11")
+        });
+    }
+}
+
+/// The device counts on when its daemon dies, and resets the machine unless the next one feeds it.
+/// Spec: WD-2, WD-11.
+#[test]
+fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
+    let Some((mut cluster, mut device)) = Device::of_one_node() else { return };
+    let server = cluster.nodes[0].postmaster();
+    cluster.nodes[0].kill_daemon();
+    device.forget();
+    cluster.start(0);
+    device.wait_fed("the next daemon to feed it");
+    assert_eq!(cluster.nodes[0].postmaster(), server, "PostgreSQL ran on");
+    assert_eq!(cluster.nodes[0].stop(20), Some(0));
+    device.look();
+    assert!(device.said.ends_with('V'), "it stands down with PostgreSQL: {}", device.said);
+}
+
+/// The device resets no machine on which a person works in a pause; afterwards it counts again, as
+/// before.
+/// Spec: PA-15, WD-12.
+#[test]
+fn in_a_pause_the_device_does_not_count() {
+    let Some((cluster, mut device)) = Device::of_one_node() else { return };
+    let set = |change: &str| {
+        let answer = http::patch(&cluster.nodes[0].rest(), "/config", change);
+        assert_eq!(answer.map(|(status, _)| status), Some(200));
+    };
+    device.forget();
+    set(r#"{"pause": true}"#);
+    wait_until("the device to stand down", 10, || {
+        device.look();
+        device.said.ends_with('V')
+    });
+    device.forget();
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    device.look();
+    assert_eq!(device.said, "", "it is not fed meanwhile");
+    set(r#"{"pause": null}"#);
+    device.wait_fed("the device to count again");
+}
+
+/// A stop in order closes the device only when no process of PostgreSQL is left: a server that does
+/// not end is what the device is for. Left open after that it would reset a healthy machine.
+/// Spec: WD-6.
+#[test]
+fn the_device_is_closed_when_nothing_can_write_any_more() {
+    let Some((mut cluster, mut device)) = Device::of_one_node() else { return };
+    let data = cluster.nodes[0].data();
+    let checkpointer = crate::replication::sync::process_of(&cluster, 0, "checkpointer");
+    process::signal(checkpointer, rustix::process::Signal::STOP);
+    cluster.nodes[0].signal(rustix::process::Signal::TERM);
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    device.look();
+    assert!(!device.said.contains('V'), "PostgreSQL has not ended: {}", device.said);
+    process::signal(checkpointer, rustix::process::Signal::CONT);
+    wait_until("the device to be closed", 20, || {
+        device.look();
+        device.said.ends_with('V')
+    });
+    assert_eq!(process::postmaster(&data), None);
+    assert_eq!(cluster.nodes[0].wait_exit(20), Some(0));
+}

@@ -1,0 +1,95 @@
+//! Two servers and a witness, a voter without PostgreSQL.
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::admin::shutdown;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::replication::sync;
+
+const WITNESS: usize = 2;
+/// ttl in s of a leader that is to go on by promises. It asks for the first one after two renewals without an answer,
+/// and that one is written to a disk, which may take its time.
+pub const PROMISED_S: u32 = 12;
+/// Time for which such a leader is seen to write: without promises its lease is over before.
+pub const GOES_ON: Duration = Duration::from_secs(PROMISED_S as u64 + 3);
+
+fn streams(cluster: &Cluster) -> bool {
+    cluster.writable().is_some_and(|leader| cluster.streaming_from(leader).len() == 1)
+}
+
+/// A witness votes the remaining server into the lead, and what it answers over REST follows the
+/// configuration in force: it went on with the one that it had started with. As it stops it gives up its vote: of the
+/// two that are left, one that stops in order leaves a majority behind.
+/// Spec: CON-16.
+#[test]
+fn witness_replaces_the_third_server() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    cluster.leave_out(WITNESS, "postgresql");
+    (0..3).for_each(|k| cluster.start(k));
+    wait_until("a replica", 60, || streams(&cluster));
+    cluster.configure(WITNESS, &json!({"synchronous_mode": true}));
+    let set_work_mem = |value: &str| {
+        let change = json!({"postgresql": {"parameters": {"work_mem": value}}}).to_string();
+        http::patch(&cluster.nodes[WITNESS].rest(), "/config", &change).expect("an answer")
+    };
+    let (refused, accepted) = (set_work_mem("banana"), set_work_mem("5MB"));
+    assert_eq!((refused.0, accepted.0), (400, 200), "{refused:?} {accepted:?}");
+    let leader = cluster.leader();
+    let other = 1 - leader;
+    let name = cluster.nodes[other].name.clone();
+    wait_until("the witness to show it", 20, || sync::synchronous(&cluster, WITNESS) == [&*name]);
+
+    cluster.nodes[leader].kill();
+    wait_until("the other server to lead", 30, || cluster.writable() == Some(other));
+    cluster.start(leader);
+    wait_until("the first one to return", 60, || streams(&cluster));
+    assert_eq!(cluster.leader(), other);
+    assert_eq!(cluster.nodes[WITNESS].stop(60), Some(0));
+    wait_until("two voters", 10, || shutdown::voters(&cluster, other) == 2);
+}
+
+/// All witnesses are lost at once, and with them the majority: the leader writes on while the other server
+/// promises not to lead, and no longer.
+/// Spec: FS-1, FS-2, FS-5, FS-21, FS-22, FS-25, FS-29.
+#[test]
+fn leader_goes_on_without_its_witnesses_while_every_server_answers() {
+    let spec = Spec { nodes: 5, ttl_s: PROMISED_S, ..Spec::default() };
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
+    (WITNESS..5).for_each(|k| cluster.leave_out(k, "postgresql"));
+    (0..5).for_each(|k| cluster.start(k));
+    wait_until("a replica", 60, || streams(&cluster));
+    let leader = cluster.leader();
+    cluster.configure(leader, &json!({"failsafe_mode": true}));
+    let rest = cluster.nodes[leader].rest();
+    let named = || http::get_json(&rest, "/failsafe").and_then(|map| Some(map.as_object()?.len()));
+    wait_until("both servers to be named", 20, || named() == Some(2));
+    cluster.make_table();
+
+    (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::STOP));
+    let until = Instant::now() + GOES_ON;
+    while Instant::now() < until {
+        let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (1) RETURNING id");
+        assert_eq!(wrote.as_deref(), Some("1"), "it goes on");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    for k in [leader, 1 - leader] {
+        let shown = http::get_json(&cluster.nodes[k].rest(), "/patroni").expect("an answer");
+        assert_eq!(shown["failsafe_mode_is_active"], true, "{shown}");
+    }
+    let other = cluster.nodes[1 - leader].name.clone();
+    wait_until("its promise to be shown", 10, || {
+        let shown = http::get_json(&rest, "/patroni").unwrap_or_default();
+        shown["surus"]["failsafe"]["promised"][&other].is_string()
+    });
+    cluster.nodes[1 - leader].kill();
+    wait_until("the leader to stop", 10, || cluster.writable().is_none());
+    (WITNESS..5).for_each(|k| cluster.nodes[k].signal(Signal::CONT));
+    assert_eq!(cluster.wait_writable(30), leader, "it leads again");
+    let told = |text: &str| cluster.nodes[leader].said(text) > 0;
+    assert!(told("because failsafe mode is enabled and all members are accessible"));
+    // It may not even have stopped, but have been too busy to answer.
+    wait_until("the end of the mode", 20, || told("failsafe mode was active for"));
+}

@@ -1,0 +1,9 @@
+//! Starts and controls the daemons, servers, networks and disks of a test cluster.
+pub(crate) mod cluster;
+pub(crate) mod http;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod process;
+pub(crate) mod sql;
+pub(crate) mod state_disks;
+pub(crate) mod writers;

@@ -1,0 +1,144 @@
+//! Every node in a network namespace of its own, on one bridge with this test.
+//!
+//! A direction is cut without a packet filter: the sender is told a hardware address for the receiver
+//! that nobody has, so its packets vanish in silence, as they do in a broken network. The test
+//! reaches every node throughout, so it sees on both sides who takes writes.
+use std::process::Command;
+
+use serde_json::json;
+
+use super::cluster::{Cluster, Spec};
+use crate::namespaces::or_skipped;
+
+const NOBODY: &str = "02:00:5e:00:53:ff";
+
+pub struct Network {
+    tag: String,
+    /// The first three numbers of every address.
+    net: String,
+    nodes: usize,
+}
+
+impl Network {
+    /// Says so and answers `None` where namespaces cannot be made.
+    pub fn make(nodes: usize) -> Option<Network> {
+        let pid = std::process::id();
+        let net = format!("10.{}.{}", 100 + pid / 250 % 100, pid % 250);
+        let network = Network { tag: format!("su{pid}"), net, nodes };
+        or_skipped(network.build().map(|()| network), "no node has a network of its own here")
+    }
+
+    fn build(&self) -> Result<(), String> {
+        let (tag, net) = (&self.tag, &self.net);
+        // Without a fixed address, the bridge would take the address of a port that may be removed.
+        ip(&format!("link add {tag} address 02:00:5e:00:55:01 type bridge"))?;
+        ip(&format!("addr add {net}.254/24 dev {tag}"))?;
+        ip(&format!("link set {tag} up"))?;
+        (0..self.nodes).try_for_each(|k| self.add_host(k))
+    }
+
+    /// Creates the namespace of host `k` and connects it to the bridge. The hardware address is
+    /// fixed, so that it survives a reboot of the host.
+    fn add_host(&self, k: usize) -> Result<(), String> {
+        let (tag, space, link) = (&self.tag, self.space(k), self.link(k));
+        let mac = format!("02:00:5e:00:54:{k:02x}");
+        ip(&format!("netns add {space}"))?;
+        ip(&format!("link add {link} type veth peer name eth0 address {mac} netns {space}"))?;
+        ip(&format!("link set {link} master {tag} up"))?;
+        ip(&format!("-n {space} addr add {}/24 dev eth0", self.host(k)))?;
+        ip(&format!("-n {space} link set lo up"))?;
+        ip(&format!("-n {space} link set eth0 up"))
+    }
+
+    /// Returns the name of the bridge port of host `k`.
+    fn link(&self, k: usize) -> String {
+        format!("{}v{k}", self.tag)
+    }
+
+    /// Simulates a power loss of host `k`. The link is removed before the processes are killed,
+    /// so no peer receives a FIN or RST.
+    pub fn power_off(&self, cluster: &mut Cluster, k: usize) {
+        ip(&format!("link del {}", self.link(k))).expect("the host is powered on");
+        cluster.nodes[k].kill();
+        ip(&format!("netns del {}", self.space(k))).expect("the host is powered on");
+    }
+
+    /// Boots host `k` after [`Network::power_off`] and starts its daemon. The new network stack
+    /// knows none of the earlier connections.
+    pub fn power_on(&self, cluster: &mut Cluster, k: usize) {
+        self.add_host(k).expect("the host is powered off");
+        cluster.start(k);
+    }
+
+    pub fn space(&self, k: usize) -> String {
+        format!("{}n{k}", self.tag)
+    }
+
+    pub fn host(&self, k: usize) -> String {
+        format!("{}.{}", self.net, k + 1)
+    }
+
+    /// What `from` sends to `to` is lost.
+    pub fn cut(&self, from: usize, to: usize) {
+        let (space, host) = (self.space(from), self.host(to));
+        let words =
+            format!("-n {space} neigh replace {host} lladdr {NOBODY} dev eth0 nud permanent");
+        ip(&words).expect("the network was made");
+    }
+
+    pub fn cut_off(&self, one: usize) {
+        for other in (0..self.nodes).filter(|other| *other != one) {
+            self.cut(one, other);
+            self.cut(other, one);
+        }
+    }
+
+    /// What `from` sends to `to` arrives again.
+    pub fn mend(&self, from: usize, to: usize) {
+        ip(&format!("-n {} neigh del {} dev eth0", self.space(from), self.host(to))).ok();
+    }
+
+    /// What `from` sends to this TCP port is lost, whichever process listens there.
+    pub fn shut_port(&self, from: usize, port: u16) {
+        let words = format!("-n {} rule add ipproto tcp dport {port} blackhole", self.space(from));
+        ip(&words).expect("the network was made");
+    }
+
+    /// What `from` sends to this port arrives again.
+    pub fn open_port(&self, from: usize, port: u16) {
+        ip(&format!("-n {} rule del ipproto tcp dport {port} blackhole", self.space(from))).ok();
+    }
+
+    pub fn heal(&self) {
+        for from in 0..self.nodes {
+            (0..self.nodes).filter(|to| *to != from).for_each(|to| self.mend(from, to));
+        }
+    }
+
+    /// A cluster with a node in every namespace; nothing runs yet. Its nodes take orders of this test, which comes from
+    /// the address of no member.
+    pub fn plan(&self, spec: Spec) -> Option<Cluster> {
+        let hosts = (0..self.nodes).map(|k| self.host(k)).collect();
+        let cluster = Cluster::plan_at(spec, hosts, |k| {
+            ["ip", "netns", "exec", &self.space(k)].map(String::from).to_vec()
+        })?;
+        let allowed = json!({"restapi": {"allowlist": [format!("{}.0/24", self.net)]}});
+        cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &allowed));
+        Some(cluster)
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        (0..self.nodes).for_each(|k| drop(ip(&format!("netns del {}", self.space(k)))));
+        ip(&format!("link del {}", self.tag)).ok();
+    }
+}
+
+fn ip(words: &str) -> Result<(), String> {
+    let output = Command::new("ip").args(words.split(' ')).output().map_err(|e| e.to_string())?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+}

@@ -1,0 +1,99 @@
+//! The addresses of a node change.
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::ports::free_ports;
+
+/// Each file has the IP address of its own node, and host names for the others.
+#[test]
+fn nodes_that_others_name_otherwise_found_a_cluster() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    for k in cluster.numbers() {
+        let named = |other: usize| format!("localhost:{}", cluster.address(other).raft);
+        let partners: Vec<String> = cluster.others(k).into_iter().map(named).collect();
+        cluster.edit(k, &json!({"raft": {"partner_addrs": partners}}));
+    }
+    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
+    cluster.wait_settled(60);
+}
+
+/// Writes another Raft address into the file of a node that does not run; the address.
+fn move_node(cluster: &Cluster, k: usize) -> String {
+    let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+    cluster.edit(k, &json!({"raft": {"self_addr": address}}));
+    address
+}
+
+/// It comes back by itself; nothing is done on the other nodes, whose files name the old address.
+/// Spec: CON-2, CON-10.
+#[test]
+fn a_node_with_another_raft_address_comes_back_by_itself() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let moved = cluster.others(leader)[0];
+    cluster.nodes[moved].kill();
+    let address = move_node(&cluster, moved);
+    cluster.start(moved);
+    wait_until("the log to know the new address", 60, || {
+        cluster.nodes[leader].dump().is_some_and(|dump| dump.to_string().contains(&address))
+    });
+    assert_eq!(cluster.wait_settled(40), leader, "the leader stays");
+}
+
+/// The third node is lost: without the moved one there is no majority that could put its address into the log.
+/// Spec: CON-10.
+#[test]
+fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let others = cluster.others(leader);
+    others.iter().for_each(|k| cluster.nodes[*k].kill());
+    let (name, address) = (cluster.nodes[others[0]].name.clone(), move_node(&cluster, others[0]));
+    cluster.start(others[0]);
+    wait_until("the lease to end", 60, || cluster.writable().is_none());
+    let (code, said) = cluster.ctl(leader, &["members", "move", &name, &address]);
+    assert_eq!(code, 0, "{said}");
+    cluster.wait_writable(60);
+}
+
+/// The old name still resolves to the node, and stands in the files of the others: they dial it
+/// there until the log has the new one.
+/// Spec: CON-2, CON-10.
+#[test]
+fn a_renamed_host_whose_old_name_still_works_comes_back() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let renamed = cluster.others(leader)[0];
+    let port = cluster.address(renamed).raft;
+    let (name, bound) = (format!("localhost:{port}"), format!("127.0.0.1:{port}"));
+    cluster.nodes[renamed].kill();
+    cluster.edit(renamed, &json!({"raft": {"self_addr": name, "bind_addr": bound}}));
+    cluster.start(renamed);
+    wait_until("the log to know the new name", 60, || {
+        cluster.nodes[leader].dump().is_some_and(|dump| dump["cluster"].to_string().contains(&name))
+    });
+    assert_eq!(cluster.wait_settled(60), leader, "the leader stays");
+}
+
+/// A reload sent the standbys to the new port at once, which opens only with a restart.
+#[test]
+fn standbys_follow_to_another_port_once_it_is_open() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let (leader, port) = (cluster.leader(), free_ports(1)[0]);
+    let address = format!("127.0.0.1:{port}");
+    let both = json!({"listen": address, "connect_address": address});
+    cluster.edit(leader, &json!({"postgresql": both}));
+    cluster.nodes[leader].signal(Signal::HUP);
+    let waits = "needs a restart of PostgreSQL: postgresql.listen";
+    wait_until("the reload", 20, || cluster.nodes[leader].said(waits) > 0);
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(cluster.streaming_from(leader).len(), 2, "they stay where they are");
+    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("an answer");
+    assert_eq!(answer.0, 200, "{}", answer.1);
+    cluster.nodes[leader].at.postgresql = port;
+    assert_eq!(cluster.wait_settled(40), leader);
+}

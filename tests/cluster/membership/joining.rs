@@ -1,0 +1,83 @@
+//! A node joins a running cluster by a token, without the password that the others have.
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+
+/// Spec: SEC-12, SEC-14.
+#[test]
+fn a_token_lets_one_node_in_and_no_second_one() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 4, ..Spec::default() }) else { return };
+    let raft = |k: usize| format!("127.0.0.1:{}", cluster.nodes[k].at.raft);
+    for k in 0..2 {
+        cluster.edit(k, &json!({"raft": {"partner_addrs": [raft(1 - k)]}}));
+    }
+    (0..2).for_each(|k| cluster.start(k));
+    let leader = cluster.wait_settled(60);
+    let (code, said) = cluster.ctl(leader, &["token", "new", "--role", "voter"]);
+    let token = said.lines().find(|line| line.starts_with("surus1."));
+    let token = token.unwrap_or_else(|| panic!("{code}: {said}")).to_owned();
+    let by_token = json!({"raft": {"partner_addrs": null, "password": null, "token": token}});
+    (2..4).for_each(|k| cluster.edit(k, &by_token));
+
+    cluster.start(2);
+    cluster.wait_settled(60);
+    let (_, said) = cluster.ctl(leader, &["token", "list", "-f", "json"]);
+    assert!(said.contains("\"uses_left\": 0") && !said.contains(&token), "{said}");
+    let secret = token.split('.').nth(1).expect("the second part");
+    for k in 0..3 {
+        let dumped = cluster.surus(&["dump", "--json", "-c"], k).1;
+        assert!(dumped.contains("cluster_id") && !dumped.contains(secret), "n{k} shows it");
+        assert_eq!(cluster.nodes[k].said(secret), 0, "the log of n{k} shows it");
+    }
+    cluster.start(3);
+    wait_until("the refusal", 20, || cluster.nodes[3].said("was used already") > 0);
+    let name = cluster.nodes[3].name.clone();
+    assert!(!cluster.ctl(leader, &["members"]).1.contains(&name), "it is a member");
+    cluster.nodes[3].kill();
+
+    // The members know each other by their keys, whatever is in their files.
+    cluster.nodes[2].kill();
+    cluster.start(2);
+    cluster.wait_settled(40);
+    let votes = || cluster.ctl(2, &["members"]).1.contains("3 voters, majority 2");
+    wait_until("its vote", 30, votes);
+}
+
+/// The new node's file needs nothing but the token that `members add` prints; the node has no vote
+/// until that of a lost member is free.
+/// Spec: CON-8, CON-9.
+#[test]
+fn an_added_learner_takes_the_place_of_a_lost_voter() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 4, ..Spec::default() }) else { return };
+    let raft = |k: usize| format!("127.0.0.1:{}", cluster.nodes[k].at.raft);
+    let founders: Vec<String> = (0..3).map(raft).collect();
+    for k in 0..3 {
+        let partners: Vec<&String> = founders.iter().filter(|addr| **addr != founders[k]).collect();
+        cluster.edit(k, &json!({"raft": {"partner_addrs": partners}}));
+        cluster.start(k);
+    }
+    let leader = cluster.wait_settled(60);
+    let (code, said) = cluster.ctl(leader, &["members", "add", "--learner"]);
+    let token = said.lines().find_map(|line| line.trim().strip_prefix("token: "));
+    let token = token.unwrap_or_else(|| panic!("{code}: {said}"));
+    let by_token = json!({"raft": {"partner_addrs": null, "password": null, "token": token}});
+    cluster.edit(3, &by_token);
+    cluster.start(3);
+    cluster.wait_settled(60);
+    let shown = |cluster: &Cluster| cluster.ctl(leader, &["members"]).1;
+    wait_until("a learner beside three voters", 30, || {
+        let said = shown(&cluster);
+        said.contains("learner, by order") && said.contains("3 voters")
+    });
+
+    let lost = cluster.others(leader)[0];
+    cluster.nodes[lost].kill();
+    let (lost, new) = (cluster.nodes[lost].name.clone(), cluster.nodes[3].name.clone());
+    let order = ["members", "replace", &lost, "--with", &new, "--force"];
+    wait_until("the lost one to be silent", 60, || cluster.ctl(leader, &order).0 == 0);
+    wait_until("three voters without the lost one", 30, || {
+        let said = shown(&cluster);
+        let is_gone = !said.contains(&lost) && !said.contains("by order");
+        is_gone && said.contains("3 voters, majority 2: you can lose 1 more")
+    });
+}

@@ -1,0 +1,51 @@
+//! A cluster that is given up: its state goes, its PostgreSQL stays.
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use serde_json::json;
+
+use crate::admin::single_node::{alone, leads};
+use crate::harness::cluster::{Cluster, wait_until};
+
+/// `surus ctl remove` with these answers; exit code and both outputs.
+fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
+    let mut child = Command::new(env!("CARGO_BIN_EXE_surus"))
+        .args(["ctl", "-c"])
+        .arg(cluster.nodes[0].config())
+        .arg("remove")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it runs");
+    // One that refuses reads no answers.
+    child.stdin.take().expect("a pipe").write_all(answers.as_bytes()).ok();
+    let output = child.wait_with_output().expect("it ends");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Spec: CL-4, CL-5.
+#[test]
+fn a_cluster_is_given_up_while_postgresql_runs_on() {
+    let Some(mut cluster) = Cluster::start_all(alone(json!({}))) else { return };
+    wait_until("a leader", 30, || leads(&cluster));
+    let answers = "e2e\nYes I am aware\n";
+    let (code, said) = remove(&cluster, answers);
+    assert!(code == Some(1) && said.contains("Stop Surus on every node first"), "{said}");
+    assert!(leads(&cluster), "nothing has changed");
+
+    assert_eq!(cluster.ctl(0, &["pause", "--wait"]).0, 0);
+    let postmaster = cluster.nodes[0].postmaster();
+    assert_eq!(cluster.nodes[0].stop(20), Some(0));
+    let (code, said) = remove(&cluster, "another\n");
+    assert!(code == Some(1) && said.contains("Cluster names specified do not match"), "{said}");
+    assert!(cluster.nodes[0].state().join("log").exists());
+    let (code, said) = remove(&cluster, answers);
+    assert!(code == Some(0) && said.contains("stopped") && said.contains("/removed-"), "{said}");
+    assert!(!cluster.nodes[0].state().join("log").exists());
+
+    cluster.start(0);
+    wait_until("a new cluster around the old server", 30, || leads(&cluster));
+    assert!(postmaster.is_some() && cluster.nodes[0].postmaster() == postmaster);
+}

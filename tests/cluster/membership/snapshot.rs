@@ -1,0 +1,107 @@
+//! `surus snapshot`: every raft directory is lost, and the cluster goes on with the state that was saved.
+use std::process::Command;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+
+fn snapshot(cluster: &Cluster, k: usize, task: &str, more: &[&str]) -> (bool, String) {
+    let file = cluster.nodes[0].state().with_file_name("saved.json");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+    command.args(["snapshot", task]).arg(file);
+    if task != "show" {
+        command.arg("-c").arg(cluster.nodes[k].config());
+    }
+    let output = command.args(more).stdin(std::process::Stdio::null()).output().expect("it runs");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Spec: CON-14.
+#[test]
+fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let first = cluster.leader();
+    let sysid = cluster.system_identifier(first).expect("it answers");
+    let others = cluster.others(first);
+    cluster.nodes[first].column("CREATE TABLE kept AS SELECT 1 AS one").expect("written");
+    wait_until("the row everywhere", 30, || {
+        others.iter().all(|k| cluster.nodes[*k].sql("SELECT one FROM kept").as_deref() == Some("1"))
+    });
+    assert_eq!(
+        cluster.ctl(first, &["edit-config", "-s", "maximum_lag_on_failover=4711", "--force"]).0,
+        0
+    );
+    let config = || http::get_json(&cluster.nodes[others[0]].rest(), "/config");
+    wait_until("the change there", 20, || {
+        config().is_some_and(|config| config["maximum_lag_on_failover"] == 4711)
+    });
+    let (done, text) = snapshot(&cluster, others[0], "save", &[]);
+    assert!(done, "{text}");
+    let (done, text) = snapshot(&cluster, first, "show", &[]);
+    assert!(
+        done && text.contains("maximum_lag_on_failover: 4711") && text.contains(&sysid),
+        "{text}"
+    );
+    let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
+    assert!(!done && text.contains("stop Surus on this node and move that aside"), "{text}");
+    wait_until("a snapshot of the day on every node", 30, || {
+        let mut places = cluster.nodes.iter().map(|node| node.state().join("backup"));
+        places.all(|place| std::fs::read_dir(place).is_ok_and(|files| files.count() > 0))
+    });
+
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    // One keeps its directory: it is of the old cluster, and has no part in the new one.
+    for k in [first, others[0]] {
+        std::fs::remove_dir_all(cluster.nodes[k].state()).expect("its daemon has ended");
+    }
+    cluster.start(others[1]);
+    wait_until("the last of the old cluster", 30, || cluster.nodes[others[1]].dump().is_some());
+    let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
+    assert!(!done && text.contains("answers: stop Surus on every node"), "{text}");
+    cluster.nodes[others[1]].kill();
+    let (done, text) = snapshot(&cluster, first, "restore", &[]);
+    assert!(!done && text.contains("Aborted"), "nobody is there to say yes: {text}");
+    let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
+    assert!(done, "{text}");
+    cluster.give_away(&cluster.nodes[first].state());
+    cluster.start(first);
+    assert_eq!(cluster.wait_writable(60), first);
+    assert_eq!(cluster.nodes[first].sql("SELECT one FROM kept").as_deref(), Some("1"));
+    assert_eq!(cluster.system_identifier(first), Some(sysid));
+    assert!(cluster.ctl(first, &["show-config"]).1.contains("maximum_lag_on_failover: 4711"));
+    cluster.start(others[1]);
+    assert!(cluster.nodes[others[1]].wait_exit(60).is_some(), "it is of the old cluster");
+    assert!(cluster.nodes[others[1]].said("left behind by") > 0);
+    cluster.start(others[0]);
+    wait_until("the next member to vote", 60, || {
+        let dump = cluster.nodes[first].dump().unwrap_or_default();
+        dump["raft"]["voters"].as_array().is_some_and(|voters| voters.len() == 2)
+    });
+    let kept = || cluster.nodes[others[0]].sql("SELECT one FROM kept");
+    wait_until("its rows", 60, || kept().as_deref() == Some("1"));
+    assert_eq!(cluster.leader(), first);
+}
+
+/// The other nodes were taken for lost, and are a majority with a leader of their own.
+/// Spec: CON-14.
+#[test]
+fn the_old_majority_ends_when_it_meets_the_restored_cluster() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let first = cluster.leader();
+    let others = cluster.others(first);
+    let (done, text) = snapshot(&cluster, others[0], "save", &[]);
+    assert!(done, "{text}");
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    std::fs::remove_dir_all(cluster.nodes[first].state()).expect("its daemon has ended");
+    let (done, text) = snapshot(&cluster, first, "restore", &["--yes"]);
+    assert!(done, "{text}");
+    cluster.give_away(&cluster.nodes[first].state());
+    others.iter().for_each(|k| cluster.start(*k));
+    assert!(others.contains(&cluster.wait_writable(60)));
+    cluster.start(first);
+    for k in others {
+        assert!(cluster.nodes[k].wait_exit(60).is_some(), "it is of the old cluster");
+        assert!(cluster.nodes[k].said("left behind by") > 0);
+    }
+    wait_until("the new cluster alone", 60, || cluster.writable() == Some(first));
+}

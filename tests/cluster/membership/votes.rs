@@ -1,0 +1,46 @@
+//! Votes and the arbiter's place are changed by the operator while the cluster takes writes.
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+
+#[track_caller]
+fn done(cluster: &Cluster, k: usize, words: &[&str]) {
+    wait_said(cluster, k, words, (0, ""));
+}
+
+/// Waits until this command ends with that code and prints that text: a change reaches the members
+/// one after the other.
+#[track_caller]
+fn wait_said(cluster: &Cluster, k: usize, words: &[&str], (code, wanted): (i32, &str)) {
+    wait_until(&format!("{words:?} to say `{wanted}`"), 60, || {
+        let (ended, said) = cluster.ctl(k, words);
+        ended == code && said.contains(wanted)
+    });
+}
+
+/// Spec: CON-11, CON-12, CON-17.
+#[test]
+fn votes_and_the_arbiter_move_by_order() {
+    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let leader = cluster.leader();
+    let writers = cluster.writers();
+    let (one, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let name = |k: usize| cluster.nodes[k].name.clone();
+    wait_said(&cluster, leader, &["arbiter"], (0, "so that no single loss costs both"));
+    for k in [one, other] {
+        wait_said(&cluster, other, &["arbiter", "move", &name(k)], (0, "is the arbiter"));
+    }
+    let refused = (1, "leads, and its loss would cost both");
+    wait_said(&cluster, one, &["arbiter", "move", &name(leader)], refused);
+
+    done(&cluster, leader, &["members", "demote", &name(one)]);
+    wait_said(&cluster, leader, &["members"], (0, "2 voters"));
+    wait_said(&cluster, leader, &["members"], (0, "learner, by order"));
+    done(&cluster, leader, &["members", "promote", &name(one)]);
+    wait_said(&cluster, leader, &["members"], (0, "3 voters"));
+    wait_until("the same state on all", 60, || {
+        let (code, same) = cluster.ctl(leader, &["members", "check"]);
+        assert!(!same.contains("DIFFER"), "{same}");
+        code == 0 && (0..3).all(|k| same.contains(&name(k)))
+    });
+    let seen = writers.stop();
+    assert_eq!((seen.overlap_ms(), cluster.leader()), (0, leader));
+}

@@ -1,0 +1,192 @@
+//! Consumers of logical decoding, and the WAL that slots hold.
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::admin::single_node::alone;
+use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
+use crate::harness::sql::Sql;
+
+/// Takes what the slot has for its consumer, and confirms it. An Insert message of pgoutput: `I`, the
+/// relation (4 bytes), `N`, the number of columns (2), then of each `t`, its length (4) and its text.
+fn consume(cluster: &Cluster, seen: &mut BTreeSet<u64>) {
+    let changes = "SELECT convert_from(substring(data from 14 for get_byte(data, 12)), 'UTF8') \
+        FROM pg_logical_slot_get_binary_changes('cdc', NULL, NULL, 'proto_version', '1', \
+            'publication_names', 'everything') WHERE get_byte(data, 0) = ascii('I')";
+    let at = cluster.address(cluster.leader());
+    // What was taken by an answer that came too late would be missing later.
+    let leader = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90)).expect("it leads");
+    let rows = leader.column(changes).expect("the slot is there");
+    seen.extend(rows.iter().flatten().filter_map(|id| id.parse::<u64>().ok()));
+}
+
+fn is_ready(cluster: &Cluster, k: usize) -> bool {
+    let note = fs::read_to_string(cluster.nodes[k].state().join("postgresql/logical_slots"));
+    note.is_ok_and(|note| note.contains("\"ready\":true"))
+}
+
+/// From version 17 on PostgreSQL itself keeps the copies of the slots.
+pub fn kept_by_postgresql(node: &Node) -> bool {
+    let version = node.sql("SHOW server_version_num").expect("it answers");
+    version.parse::<u32>().expect("a number") >= 170_000
+}
+
+fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
+    let has = |k: usize, what: &str| {
+        let slot = format!("SELECT {what} FROM pg_replication_slots WHERE slot_name = 'cdc'");
+        cluster.nodes[k].sql(&slot).as_deref() == Some("t")
+    };
+    if kept_by_postgresql(&cluster.nodes[leader]) {
+        assert!(has(leader, "failover"), "it was made to follow a failover");
+        wait_until("copies of the slot", 60, || {
+            cluster.others(leader).into_iter().all(|k| has(k, "synced"))
+        });
+        let others = cluster.others(leader).into_iter();
+        let mut awaited: Vec<String> = others.map(|k| cluster.nodes[k].name.clone()).collect();
+        awaited.sort();
+        let awaited = Some(awaited.join(", "));
+        wait_until("consumers to get nothing that a replica lacks", 60, || {
+            cluster.nodes[leader].sql("SHOW synchronized_standby_slots") == awaited
+        });
+    }
+}
+
+/// Every row is seen, whoever leads; the leader leaves in order and by kill -9 in turn.
+/// Spec: SL-20, SL-21, SL-22, SL-24, SL-40, SL-45.
+#[test]
+fn a_consumer_goes_on_at_the_next_leader() {
+    let slot = json!({"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}});
+    let file = json!({"bootstrap": {"dcs": {"slots": slot}}});
+    let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
+    let first = &cluster.nodes[cluster.leader()];
+    first.column("CREATE PUBLICATION everything FOR TABLE acked").expect("made");
+    let slot = "SELECT slot_name FROM pg_replication_slots WHERE slot_name = 'cdc'";
+    wait_until("the slot", 30, || first.sql(slot).is_some());
+    let (mut written, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    for round in 0..3_u64 {
+        let leader = cluster.leader();
+        // A copy begins where the WAL of its replica does: not before the consumer has come that far.
+        wait_until("copies with which a consumer could go on", 90, || {
+            cluster.nodes[leader].column("CHECKPOINT");
+            consume(&cluster, &mut seen);
+            cluster.others(leader).into_iter().all(|k| is_ready(&cluster, k))
+        });
+        assert_kept_by_postgresql(&cluster, leader);
+        let (first, last) = (round * 100, round * 100 + 49);
+        let insert = |from, to| format!("INSERT INTO acked SELECT generate_series({from}, {to})");
+        cluster.nodes[leader].column(&insert(first, last)).expect("a leader");
+        consume(&cluster, &mut seen);
+        cluster.nodes[leader].column(&insert(last + 1, last + 50)).expect("a leader");
+        written.extend(first..=last + 50);
+        cluster.wait_holds_everywhere(&written);
+        if round % 2 == 0 {
+            cluster.switch_over();
+        } else {
+            cluster.nodes[leader].kill();
+            cluster.wait_writable(30);
+            cluster.start(leader);
+        }
+        cluster.wait_settled(60);
+        consume(&cluster, &mut seen);
+        assert_eq!(seen, written, "round {round}: the consumer misses changes");
+    }
+}
+
+/// The cluster has no permanent logical slot. The consumer is idle between the switchovers, so
+/// PostgreSQL could not replace a copy that was dropped.
+#[test]
+fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
+    let postgresql = json!({"parameters": {"wal_level": "logical"}});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": postgresql}}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
+    let first = cluster.leader();
+    let primary = &cluster.nodes[first];
+    if !kept_by_postgresql(primary) {
+        return eprintln!("SKIPPED: failover slots need PostgreSQL 17");
+    }
+    primary.column("CREATE PUBLICATION everything FOR TABLE acked").expect("created");
+    let create = "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput', failover => true)";
+    primary.column(create).expect("created");
+    let second = cluster.others(first)[0];
+    let synced = "SELECT slot_name FROM pg_replication_slots WHERE synced AND NOT temporary";
+    let mut seen = BTreeSet::new();
+    wait_until("a synchronized copy", 90, || {
+        primary.column("SELECT txid_current(), pg_log_standby_snapshot()");
+        consume(&cluster, &mut seen);
+        cluster.nodes[second].sql(synced).is_some()
+    });
+    for (row, candidate) in [(1, second), (2, first)] {
+        let leader = cluster.leader();
+        cluster.nodes[leader].column(&format!("INSERT INTO acked VALUES ({row})")).expect("a row");
+        let name = cluster.nodes[candidate].name.as_str();
+        let (code, said) =
+            cluster.ctl(leader, &["switchover", "e2e", "--candidate", name, "--force"]);
+        assert_eq!(code, 0, "{said}");
+        assert_eq!(cluster.wait_settled(60), candidate);
+    }
+    consume(&cluster, &mut seen);
+    assert_eq!(seen, BTreeSet::from([1, 2]));
+}
+
+/// Each slot that cannot be made is named with the reason, and the others are made.
+/// Spec: SL-20.
+#[test]
+fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
+    let slot = |database: &str, plugin: &str| json!({"type": "logical", "database": database, "plugin": plugin});
+    let slots = json!({"a": slot("nowhere", "pgoutput"), "b": slot("postgres", "nothing"),
+        "c": slot("postgres", "pgoutput")});
+    let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
+    let Some(cluster) = Cluster::start_all(alone(file)) else { return };
+    let node = &cluster.nodes[0];
+    let names = "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots";
+    wait_until("the third", 20, || node.sql(names).as_deref() == Some("c"));
+    for told in ["slots.a was not created: ", "slots.b was not created: "] {
+        wait_until(told, 10, || node.said(told) > 0);
+    }
+}
+
+/// What was no use for anybody filled the leader's disk: the slot of a member that streams from
+/// another one, and one in its own name.
+/// Spec: SL-4, SL-9, SL-42, TG-10.
+#[test]
+fn no_slot_holds_wal_that_nobody_needs() {
+    let slots = json!({"n1": 0, "n2": 0, "n3": 0, "tool": 0});
+    let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
+    let leader = cluster.leader();
+    let (above, below) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let name = |k: usize| cluster.nodes[k].name.clone();
+    cluster.edit(below, &json!({"tags": {"replicatefrom": name(above)}}));
+    let (code, said) = cluster.ctl(below, &["reload", "e2e", &name(below), "--force"]);
+    assert_eq!(code, 0, "{said}");
+    let streams = "SELECT string_agg(application_name, ' ') FROM pg_stat_replication";
+    wait_until("a cascade", 60, || cluster.nodes[above].sql(streams) == Some(name(below)));
+    wait_until("one stream", 60, || cluster.nodes[leader].sql(streams) == Some(name(above)));
+    for _ in 0..3 {
+        cluster.nodes[leader].column("INSERT INTO acked SELECT generate_series(1, 1000)");
+        cluster.nodes[leader].column("SELECT pg_switch_wal()");
+    }
+    let held = |slot: &str| {
+        let text = cluster.nodes[leader].sql(&format!(
+            "SELECT (SELECT flush_lsn FROM pg_stat_replication) - restart_lsn \
+             FROM pg_replication_slots WHERE slot_name = '{slot}'"
+        ));
+        text.and_then(|text| text.parse::<i64>().ok())
+    };
+    let member = name(below);
+    wait_until("the slot of the member below to move", 20, || {
+        held(&member).is_some_and(|n| n <= 0)
+    });
+    assert!(held("tool").is_some_and(|n| n > 0), "it waits for its consumer");
+    let names = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots";
+    for k in cluster.numbers() {
+        let mut wanted: Vec<String> = cluster.others(k).into_iter().map(name).collect();
+        wanted.push("tool".into());
+        wanted.sort();
+        let wanted = wanted.join(" ");
+        let has = || cluster.nodes[k].sql(names).as_ref() == Some(&wanted);
+        wait_until(&format!("{} to have {wanted} and none for itself", name(k)), 20, has);
+    }
+}

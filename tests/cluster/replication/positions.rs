@@ -1,0 +1,90 @@
+//! What a standby has received, written and replayed are three things.
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::sync::process_of;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::process;
+
+/// One standby received all and replays nothing, the other replayed all of what little it received:
+/// what counts is what was received.
+#[test]
+fn who_received_most_takes_over_though_it_replays_late() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.wait_settled(30);
+    let [late, behind] = [0, 1].map(|nth| cluster.others(leader)[nth]);
+    wait_until("the table", 10, || rows(&cluster, late) == "0");
+    cluster.nodes[late].sql("SELECT pg_wal_replay_pause()");
+    let pause = || cluster.nodes[late].sql("SELECT pg_get_wal_replay_pause_state()");
+    wait_until("replay to stand still", 20, || pause().as_deref() == Some("paused"));
+    cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
+    wait_until("the first row where WAL is replayed", 10, || rows(&cluster, behind) == "1");
+    let receiver = process_of(&cluster, behind, "walreceiver");
+    process::signal(receiver, Signal::STOP);
+    cluster.nodes[leader].sql("INSERT INTO acked SELECT n, 1 FROM generate_series(2, 500) n");
+    let end = cluster.nodes[leader].sql("SELECT pg_current_wal_flush_lsn()").expect("it leads");
+    let received = format!("SELECT pg_last_wal_receive_lsn() >= '{end}'");
+    wait_until("all WAL at the late one", 10, || {
+        cluster.nodes[late].sql(&received).as_deref() == Some("t")
+    });
+    assert_eq!([late, behind].map(|k| rows(&cluster, k)), ["0", "1"].map(String::from));
+    cluster.nodes[leader].kill();
+    assert_eq!(cluster.wait_writable(30), late);
+    process::signal(receiver, Signal::CONT);
+    cluster.start(leader);
+    assert_eq!(cluster.wait_settled(60), late);
+    wait_until("all rows everywhere", 30, || (0..3).all(|k| rows(&cluster, k) == "500"));
+}
+
+fn rows(cluster: &Cluster, k: usize) -> String {
+    cluster.nodes[k].sql("SELECT count(*) FROM acked").unwrap_or_default()
+}
+
+/// Makes this standby replay each commit an hour late, once it has replayed so many rows.
+fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
+    wait_until("the rows of before", 30, || rows(cluster, k) == replayed);
+    let delay = json!({"recovery_min_apply_delay": "1h"});
+    cluster.edit(k, &json!({"postgresql": {"recovery_conf": delay}}));
+    cluster.nodes[k].signal(Signal::HUP);
+    let shown = || cluster.nodes[k].sql("SHOW recovery_min_apply_delay");
+    wait_until("the delay", 60, || shown().as_deref() == Some("1h"));
+}
+
+/// Writes 500 rows more, and waits until both standbys have received exactly what the leader has
+/// written.
+fn write_for_all(cluster: &Cluster, leader: usize) {
+    let sql = |k: usize, statement: &str| cluster.nodes[k].sql(statement);
+    sql(leader, "INSERT INTO acked SELECT n, 1 FROM generate_series(1, 500) n");
+    wait_until("the same position everywhere", 60, || {
+        let end = sql(leader, "SELECT pg_current_wal_flush_lsn()");
+        let received = |k: &usize| sql(*k, "SELECT pg_last_wal_receive_lsn()") == end;
+        end.is_some() && cluster.others(leader).iter().all(received)
+    });
+}
+
+/// WAL that a replica has received counts as much as WAL that it has replayed: of two equal
+/// replicas the first by name leads. For a switchover, too, it is enough that the candidate has
+/// received all WAL to the last byte.
+#[test]
+fn a_replica_that_replays_late_takes_over_with_every_row() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let old = cluster.wait_settled(30);
+    let [first, second] = [0, 1].map(|nth| cluster.others(old)[nth]);
+    delay_replay(&cluster, first, "0");
+    write_for_all(&cluster, old);
+    wait_until("the rows where none is late", 30, || rows(&cluster, second) == "500");
+    assert_eq!(rows(&cluster, first), "0");
+    cluster.nodes[old].kill();
+    assert_eq!(cluster.wait_writable(60), first);
+    assert_eq!(rows(&cluster, first), "500");
+    cluster.start(old);
+    assert_eq!(cluster.wait_settled(60), first);
+
+    delay_replay(&cluster, second, "500");
+    write_for_all(&cluster, first);
+    assert_eq!(rows(&cluster, second), "500");
+    let (code, said) = cluster.order_switchover(first, Some(second));
+    assert_eq!(code, 200, "{said}");
+    assert_eq!(cluster.wait_writable(60), second);
+    assert_eq!(rows(&cluster, second), "1000");
+}

@@ -1,0 +1,36 @@
+//! Settings that a standby must have as large as its primary.
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+
+/// The primary is restarted first, against the manual: its standby's replay stands still, and a
+/// promotion would hang. It is restarted with what it needs.
+/// Spec: PR-3.
+#[test]
+fn a_standby_follows_a_primary_that_was_given_larger_settings() {
+    let Some(cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let leader = cluster.leader();
+    let replica = cluster.others(leader)[0];
+    cluster.make_table();
+    let paused = || cluster.nodes[replica].sql("SELECT pg_is_wal_replay_paused()");
+    cluster.nodes[replica].sql("SELECT pg_wal_replay_pause()");
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert_eq!(paused().as_deref(), Some("t"), "the operator wants it so");
+    cluster.nodes[replica].sql("SELECT pg_wal_replay_resume()");
+    let parameters = json!({"max_connections": 177});
+    cluster.configure(leader, &json!({"postgresql": {"parameters": parameters}}));
+    let waits = |k: usize| {
+        let seen = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
+        seen["pending_restart"] == true
+    };
+    wait_until("both to wait for a restart", 20, || waits(leader) && waits(replica));
+    let answer = http::post(&cluster.nodes[leader].rest(), "/restart", "{}").expect("an answer");
+    assert_eq!(answer.0, 200, "{}", answer.1);
+    assert_eq!(cluster.wait_writable(20), leader);
+    cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
+    let there = || cluster.nodes[replica].sql("SELECT count(*) FROM acked");
+    wait_until("the row on the standby", 40, || there().as_deref() == Some("1"));
+    let has = cluster.nodes[replica].sql("SHOW max_connections");
+    assert_eq!(has.as_deref(), Some("177"));
+}

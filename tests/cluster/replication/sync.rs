@@ -1,0 +1,231 @@
+//! Synchronous mode: who is counted on holds everything that was acknowledged.
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::sql::Sql;
+use crate::harness::{http, process};
+
+const NAMES: &str = "SHOW synchronous_standby_names";
+
+/// Whom `GET /cluster` calls synchronous.
+pub fn synchronous(cluster: &Cluster, k: usize) -> Vec<String> {
+    in_role(cluster, k, "sync_standby")
+}
+
+fn in_role(cluster: &Cluster, k: usize, role: &str) -> Vec<String> {
+    let seen = http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
+    // One that is down may still be counted on.
+    let rows = [&seen["members"], &seen["surus"]["silent_members"]];
+    let members = rows.into_iter().filter_map(|rows| rows.as_array()).flatten();
+    let sync = members.filter(|member| member["role"] == role);
+    sync.filter_map(|member| member["name"].as_str().map(str::to_owned)).collect()
+}
+
+/// Pid of the server's process of this kind.
+pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
+    let asked = format!("SELECT pid FROM pg_stat_activity WHERE backend_type = '{kind}'");
+    let mut found = None;
+    wait_until(kind, 60, || {
+        found = cluster.nodes[k].sql(&asked).and_then(|pid| pid.parse().ok());
+        found.is_some()
+    });
+    found.expect("it was seen")
+}
+
+/// A setting that is shown is not yet in force: commits wait for nobody until the checkpointer has read it.
+/// A disk can hold that one in a flush for long; until then nobody is counted on.
+/// Spec: QC-11, QC-53.
+#[test]
+fn nobody_is_counted_on_before_commits_wait() {
+    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let leader = cluster.wait_settled(30);
+    let frozen = process_of(&cluster, leader, "checkpointer");
+    process::signal(frozen, Signal::STOP);
+    cluster.configure(leader, &json!({"synchronous_mode": true}));
+    let until = Instant::now() + Duration::from_secs(5);
+    while Instant::now() < until {
+        assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
+        let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (-1) RETURNING id");
+        assert_eq!(wrote.as_deref(), Some("-1"), "nobody has to wait meanwhile");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    process::signal(frozen, Signal::CONT);
+    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    assert_eq!(cluster.nodes[leader].sql(NAMES), Some(synchronous(&cluster, leader).concat()));
+}
+
+/// Neither a daemon that comes back nor its reload makes PostgreSQL forget for whom it waits; the
+/// operator's own value returns when the mode is switched off, and nothing waits any longer.
+#[test]
+fn a_daemon_that_comes_back_leaves_commits_waiting() {
+    // Time for a daemon that starts slowly: without one its guard stops PostgreSQL.
+    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 30, ..Spec::default() }) else {
+        return;
+    };
+    let leader = cluster.wait_settled(30);
+    let own = json!({"synchronous_standby_names": "ANY 1 (nobody, n1, n2, n3)"});
+    cluster
+        .configure(leader, &json!({"synchronous_mode": true, "postgresql": {"parameters": own}}));
+    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    let names = cluster.nodes[leader].sql(NAMES);
+
+    cluster.nodes[leader].kill_daemon();
+    cluster.start(leader);
+    let (began, rest) = (Instant::now(), cluster.nodes[leader].rest());
+    wait_until("its next daemon to lead", 60, || {
+        assert_eq!(cluster.nodes[leader].sql(NAMES), names, "commits wait no longer");
+        let leads = || http::get(&rest, "/primary").is_some_and(|(code, _)| code == 200);
+        began.elapsed() > Duration::from_secs(6) && leads()
+    });
+    assert_eq!(cluster.wait_settled(20), leader);
+    cluster.configure(leader, &json!({"postgresql": {"parameters": {"work_mem": "5MB"}}}));
+    let work_mem = || cluster.nodes[leader].sql("SHOW work_mem");
+    wait_until("the reload", 10, || work_mem().as_deref() == Some("5MB"));
+    assert_eq!(cluster.nodes[leader].sql(NAMES), names);
+
+    cluster.configure(leader, &json!({"synchronous_mode": false}));
+    let users = || cluster.nodes[leader].sql(NAMES).is_some_and(|names| names.contains("nobody"));
+    wait_until("the operator's own names", 10, users);
+    assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
+}
+
+/// Commits wait for the last standby while it is away, and it stays in the set: it may still lead. Switched off
+/// meanwhile, nothing waits for it.
+/// Spec: QC-20.
+#[test]
+fn switched_off_nobody_waits() {
+    let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let leader = cluster.wait_settled(30);
+    let strict = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
+    cluster.configure(leader, &strict);
+    wait_until("somebody to be counted on", 20, || synchronous(&cluster, leader).len() == 1);
+    let other = cluster.others(leader)[0];
+    assert_eq!(cluster.nodes[other].stop(30), Some(0));
+    let at = cluster.address(leader).clone();
+    let waits = std::thread::spawn(move || {
+        let session = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90));
+        session.and_then(|session| session.value("INSERT INTO acked VALUES (-1)"))
+    });
+    let waiting = "SELECT count(*) FROM pg_stat_activity \
+        WHERE wait_event = 'SyncRep' AND query LIKE 'INSERT INTO acked%'";
+    let seen = || cluster.nodes[leader].sql(waiting);
+    wait_until("a commit that waits", 20, || seen().as_deref() == Some("1"));
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(!waits.is_finished(), "it waits for the one that is away");
+    assert_eq!(synchronous(&cluster, leader).len(), 1, "it stays in the set");
+    assert_eq!(cluster.nodes[leader].sql(NAMES).as_ref(), Some(&cluster.nodes[other].name));
+    cluster.configure(leader, &json!({"synchronous_mode": false, "synchronous_mode_strict": null}));
+    let write = || cluster.nodes[leader].sql("INSERT INTO acked VALUES (-1) RETURNING id");
+    wait_until("a write", 10, || write().as_deref() == Some("-1"));
+    assert_eq!(cluster.nodes[leader].sql(NAMES).as_deref(), Some(""));
+}
+
+/// A copy without its number (somebody else made it, or the file was removed) cannot be told from the next. It
+/// gets another when it becomes ours: when it is started, or taken over while it runs.
+#[test]
+fn a_copy_without_a_number_gets_one_and_is_counted_on_again() {
+    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let leader = cluster.wait_settled(30);
+    let standby = cluster.others(leader)[0];
+    let file = cluster.nodes[standby].data().join("surus.copy");
+    cluster.configure(leader, &json!({"synchronous_mode": true, "synchronous_node_count": 2}));
+    wait_until("both to be counted on", 20, || synchronous(&cluster, leader).len() == 2);
+
+    let first = fs::read_to_string(&file).expect("each copy has a number");
+    cluster.nodes[standby].stop(30);
+    fs::remove_file(&file).expect("it is there");
+    cluster.start(standby);
+    let second = another_number(&cluster, leader, &file, &first);
+
+    cluster.nodes[standby].kill_daemon();
+    fs::remove_dir_all(cluster.nodes[standby].state()).expect("it is there");
+    fs::remove_file(&file).expect("it is there");
+    cluster.start(standby);
+    another_number(&cluster, leader, &file, &second);
+}
+
+fn another_number(cluster: &Cluster, leader: usize, file: &Path, known: &str) -> String {
+    let read = || fs::read_to_string(file).ok().filter(|number| number != known);
+    wait_until("another number", 30, || read().is_some());
+    wait_until("both to be counted on", 30, || synchronous(cluster, leader).len() == 2);
+    read().expect("it stays")
+}
+
+/// With quorum commit the slower standby holds up nobody, and the one that lacks commits does not
+/// lead, though it answers.
+/// Spec: QC-30, QC-39, QC-55.
+#[test]
+fn any_standby_confirms_and_the_furthest_takes_over() {
+    let file = json!({"bootstrap": {"dcs": {"synchronous_mode": "quorum"}}});
+    let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
+    let leader = cluster.wait_settled(30);
+    let voters = |k: usize| in_role(&cluster, k, "quorum_standby").len();
+    wait_until("both to be counted on", 20, || voters(leader) == 2);
+    let others = cluster.others(leader);
+    let names = others.iter().map(|k| cluster.nodes[*k].name.clone()).collect::<Vec<_>>().join(",");
+    let wanted = Some(format!("ANY 1 ({names})"));
+    wait_until("commits to wait for any", 20, || cluster.nodes[leader].sql(NAMES) == wanted);
+
+    let (slow, fast) = (others[0], others[1]);
+    let receiver = process_of(&cluster, slow, "walreceiver");
+    process::signal(receiver, Signal::STOP);
+    let writers = cluster.writers();
+    wait_until("commits that do not wait for the slower one", 20, || writers.acked().len() > 20);
+    cluster.nodes[leader].kill();
+    assert_eq!(cluster.wait_writable(30), fast);
+    let acked = writers.stop().acked();
+    cluster.assert_holds(fast, &acked);
+    process::signal(receiver, Signal::CONT);
+    cluster.start(leader);
+    cluster.wait_settled(60);
+
+    cluster.configure(fast, &json!({"synchronous_mode": true}));
+    wait_until("one certain standby to be waited for", 20, || {
+        let counted = synchronous(&cluster, fast);
+        counted.len() == 1 && cluster.nodes[fast].sql(NAMES) == Some(counted.concat())
+    });
+}
+
+/// In strict mode a leader without any standby waits for the former one by name, and the log counts on it: it holds
+/// everything. So the cluster is back when the new leader is lost as well and only the former one returns.
+/// Spec: QC-14, QC-22.
+#[test]
+fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
+    let mode = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
+    let spec = Spec { file: json!({"bootstrap": {"dcs": mode}}), ..Spec::default() };
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
+    cluster.leave_out(2, "postgresql");
+    (0..3).for_each(|k| cluster.start(k));
+    wait_until("a synchronous standby", 60, || {
+        cluster.writable().is_some_and(|leader| synchronous(&cluster, leader).len() == 1)
+    });
+    let first = cluster.leader();
+    let next = 1 - first;
+    cluster.make_table();
+    let writers = cluster.writers();
+    wait_until("some writes", 20, || writers.acked().len() > 20);
+    cluster.nodes[first].kill();
+    let former = cluster.nodes[first].name.clone();
+    wait_until("the former leader to be counted on", 30, || {
+        synchronous(&cluster, next) == [&*former]
+    });
+    assert_eq!(cluster.nodes[next].sql(NAMES).as_ref(), Some(&former));
+    let acked = writers.stop().acked();
+
+    cluster.nodes[next].kill();
+    cluster.start(first);
+    assert_eq!(cluster.wait_writable(40), first);
+    cluster.assert_holds(first, &acked);
+    cluster.start(next);
+    // It may be counted on by its name before it streams.
+    wait_until("the other one to follow", 60, || {
+        synchronous(&cluster, first).len() == 1 && cluster.streaming_from(first).contains(&next)
+    });
+    let wrote = cluster.nodes[first].sql("INSERT INTO acked VALUES (-1) RETURNING id");
+    assert_eq!(wrote.as_deref(), Some("-1"));
+}

@@ -1,0 +1,123 @@
+//! Timelines whose numbers have two and three hexadecimal digits. PostgreSQL names its files by hexadecimal
+//! numbers, and writes decimal ones into them.
+use std::fs;
+
+use serde_json::{Value, json};
+use surus::pure::postgres::wal::timeline_history;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::sql::PASSWORD;
+use crate::provision::adopt::settle_in;
+use crate::provision::origin::tool;
+use crate::provision::rewind::{lacked, stop_sending};
+
+/// Rows of the history that the cluster keeps.
+const KEPT: usize = 2;
+
+/// Three nodes: the first has data of its own on this timeline, and the others copy it.
+fn adopted_on(timeline: u32) -> Option<Cluster> {
+    // The data has no other role.
+    let login = json!({"username": "postgres", "password": PASSWORD});
+    let file = json!({"bootstrap": {"dcs": {"max_timelines_history": KEPT}},
+        "postgresql": {"authentication": {"replication": login, "rewind": login}}});
+    let mut cluster = Cluster::plan(Spec { file, ..Spec::default() })?;
+    settle_in(&cluster, 0);
+    let data = cluster.nodes[0].data();
+    let first_segment = format!("{timeline:08X}0000000000000010");
+    tool("pg_resetwal", &["-D", &data.display().to_string(), "-l", &first_segment]);
+    // A standby asks for the history of its timeline, and pg_resetwal writes none.
+    let history = data.join(format!("pg_wal/{timeline:08X}.history"));
+    let text = format!("{}\t0/10000000\tno recovery target specified\n", timeline - 1);
+    fs::write(&history, text).expect("it can be written");
+    cluster.give_away(&history);
+    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
+    assert_eq!(cluster.wait_settled(60), 0);
+    assert_eq!(cluster.timeline(0), timeline);
+    cluster.make_table();
+    Some(cluster)
+}
+
+/// One column of a table that `surus ctl` prints.
+#[track_caller]
+fn column(cluster: &Cluster, k: usize, command: &str, name: &str) -> Vec<Value> {
+    let (code, said) = cluster.ctl(k, &[command, "-f", "json"]);
+    assert_eq!(code, 0, "{said}");
+    let rows: Vec<Value> = serde_json::from_str(&said).expect("JSON");
+    rows.iter().map(|row| row[name].clone()).collect()
+}
+
+/// Waits until all nodes are on a later timeline than `before`, and returns it. The way there is shown as PostgreSQL
+/// has written it down.
+#[track_caller]
+fn later_than(cluster: &Cluster, before: u32) -> u32 {
+    let leader = cluster.wait_settled(90);
+    // The control file names it after the checkpoint that follows a promotion.
+    wait_until("a later timeline", 30, || cluster.timeline(leader) > before);
+    let now = cluster.timeline(leader);
+    let all = vec![json!(now); cluster.nodes.len()];
+    wait_until("all nodes on it", 30, || column(cluster, leader, "list", "TL") == all);
+
+    let file = cluster.nodes[leader].data().join(format!("pg_wal/{now:08X}.history"));
+    let text = fs::read_to_string(file).expect("PostgreSQL has written it");
+    let way = timeline_history::parse(&text).expect("it is whole");
+    assert!(way.iter().any(|left| left.timeline == before), "{text}");
+    // The first one was left before the cluster was adopted.
+    let led = &way[1..];
+    let last = led.iter().skip(led.len().saturating_sub(KEPT));
+    let (timelines, positions): (Vec<Value>, Vec<Value>) =
+        last.map(|left| (json!(left.timeline), json!(left.at.0))).unzip();
+    wait_until("its history", 30, || column(cluster, leader, "history", "TL") == timelines);
+    assert_eq!(column(cluster, leader, "history", "LSN"), positions);
+    now
+}
+
+#[track_caller]
+fn insert(cluster: &Cluster, k: usize, id: u32) {
+    let statement = format!("INSERT INTO acked VALUES ({id})");
+    cluster.nodes[k].column(&statement).expect("it takes writes");
+}
+
+/// The leader's machine fails with two rows that no other node has. It comes back by pg_rewind, and they
+/// are counted by its WAL.
+#[track_caller]
+fn lose_leader(cluster: &mut Cluster) {
+    let old = cluster.leader();
+    insert(cluster, old, 1);
+    wait_until("the row everywhere", 30, || {
+        cluster.numbers().into_iter().all(|k| cluster.stored(k).len() == 1)
+    });
+    stop_sending(cluster, old);
+    insert(cluster, old, 2);
+    insert(cluster, old, 3);
+    cluster.nodes[old].kill();
+    let next = cluster.wait_writable(60);
+    cluster.start(old);
+    assert_eq!(cluster.wait_settled(90), next);
+    assert!(cluster.nodes[old].said("rewinding") > 0, "it diverged and was rewound");
+    assert_eq!(cluster.stored(old).into_iter().collect::<Vec<_>>(), [1]);
+    wait_until("the count of what was lost", 30, || {
+        lacked(cluster, next).iter().any(|(_, commits)| *commits >= Some(2))
+    });
+}
+
+fn go_on_from(first: u32) {
+    let Some(mut cluster) = adopted_on(first) else { return };
+    cluster.switch_over();
+    let second = later_than(&cluster, first);
+    lose_leader(&mut cluster);
+    let third = later_than(&cluster, second);
+    cluster.switch_over();
+    later_than(&cluster, third);
+    cluster.wait_same_rows();
+}
+
+/// 0000000F.history is followed by 00000010.history.
+#[test]
+fn a_cluster_goes_on_past_its_sixteenth_timeline() {
+    go_on_from(15);
+}
+
+#[test]
+fn a_cluster_goes_on_past_timeline_256() {
+    go_on_from(254);
+}

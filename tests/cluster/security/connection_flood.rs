@@ -1,0 +1,203 @@
+//! Unknown clients that open connections and never finish a request, beside health checks without a
+//! pause: no leader is lost for it, and balancers are answered throughout, also while the leader
+//! changes.
+use std::collections::VecDeque;
+use std::net::SocketAddrV4;
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::stopwatch::Stopwatch;
+
+/// Connections that are held open to each node.
+const CROWD: usize = 3_000;
+/// File descriptors for all of these connections, and for what else this process opens.
+const DESCRIPTORS: u64 = 3 * CROWD as u64 + 1_000;
+/// Threads that ask one node.
+const ASKERS: usize = 2;
+const FLOOD: Duration = Duration::from_secs(10);
+/// Limit for 99 of 100 answers, besides the longest time for which the machine stands still. 50 ms are wanted (SEC-43);
+/// here one machine runs the crowd as well, and is busy.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// One health check.
+#[derive(Clone, Copy, Debug)]
+struct Check {
+    node: usize,
+    answered: Instant,
+    took: Duration,
+    /// `None`: there was no answer.
+    code: Option<u16>,
+}
+
+/// The threads of both kinds, against all nodes.
+struct Load {
+    over: Arc<AtomicBool>,
+    /// The most connections that were open to each node.
+    open: Vec<Arc<AtomicUsize>>,
+    checks: Arc<Mutex<Vec<Check>>>,
+    watch: Stopwatch,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Load {
+    fn start(cluster: &Cluster) -> Load {
+        let (over, checks) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let open: Vec<Arc<AtomicUsize>> =
+            cluster.numbers().iter().map(|_| Arc::default()).collect();
+        let mut threads = Vec::new();
+        for (node, most) in open.iter().enumerate() {
+            let (port, most, end) = (cluster.address(node).rest, most.clone(), over.clone());
+            threads.push(std::thread::spawn(move || crowd(node, port, &most, &end)));
+            for _ in 0..ASKERS {
+                let (at, end, checks) = (cluster.nodes[node].rest(), over.clone(), checks.clone());
+                threads.push(std::thread::spawn(move || ask(node, &at, &checks, &end)));
+            }
+        }
+        Load { over, open, checks, watch: Stopwatch::start(), threads }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.open.iter().all(|most| most.load(SeqCst) >= CROWD)
+    }
+
+    /// Status code of the last check of this node.
+    fn latest(&self, node: usize) -> Option<u16> {
+        let checks = self.checks.lock().expect("no thread panics");
+        checks.iter().rev().find(|it| it.node == node)?.code
+    }
+
+    /// The checks of this node that were answered, or failed, since then.
+    fn since(&self, node: usize, since: Instant) -> Vec<Check> {
+        let checks = self.checks.lock().expect("no thread panics");
+        checks.iter().filter(|it| it.node == node && it.answered > since).copied().collect()
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.over.store(true, SeqCst);
+        for thread in self.threads.drain(..) {
+            thread.join().ok();
+        }
+    }
+}
+
+/// Holds unfinished requests open to one node, all from one address. The node closes most of them
+/// at once and the others after seconds: the oldest make room for new ones all the time.
+fn crowd(node: usize, port: u16, most: &AtomicUsize, over: &AtomicBool) {
+    let mut held = VecDeque::new();
+    while !over.load(SeqCst) {
+        match half_open(2 + node as u8, port) {
+            Some(socket) => held.push_back(socket),
+            None => std::thread::sleep(Duration::from_millis(50)), // the node is down
+        }
+        most.fetch_max(held.len(), SeqCst);
+        if held.len() == CROWD {
+            held.drain(..CROWD / 10);
+            std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+}
+
+fn half_open(last: u8, port: u16) -> Option<OwnedFd> {
+    use rustix::net::{AddressFamily, SendFlags, SocketType, bind, connect, send, socket};
+    let socket = socket(AddressFamily::INET, SocketType::STREAM, None).ok()?;
+    let at = |last: u8, port| SocketAddrV4::new([127, 0, 0, last].into(), port);
+    bind(&socket, &at(last, 0)).ok()?;
+    connect(&socket, &at(1, port)).ok()?;
+    send(&socket, b"GET /primary HT", SendFlags::NOSIGNAL).ok(); // it may be closed already
+    Some(socket)
+}
+
+/// Checks without a pause; every hundredth needs a new connection, as each one of a balancer does.
+fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
+    let url = format!("http://{at}/primary");
+    while !over.load(SeqCst) {
+        let agent = http::steady_agent();
+        for _ in 0..100 {
+            let sent = Instant::now();
+            let code = http::ask(agent.get(url.as_str()).call()).map(|(code, _)| code);
+            let check = Check { node, answered: Instant::now(), took: sent.elapsed(), code };
+            checks.lock().expect("no thread panics").push(check);
+            if code.is_none() {
+                std::thread::sleep(Duration::from_millis(50));
+                break;
+            }
+        }
+    }
+}
+
+/// Fails at once where this process may not hold so many connections.
+fn raise_limit() {
+    surus::host::os::rlimit::raise_limit();
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    // The hard limit is for root to raise.
+    let more = Rlimit { current: Some(DESCRIPTORS), maximum: Some(DESCRIPTORS) };
+    assert!(
+        limit >= DESCRIPTORS || setrlimit(Resource::Nofile, more).is_ok(),
+        "this test opens {DESCRIPTORS} files and may open {limit}: raise the hard limit (`ulimit -Hn`)"
+    );
+}
+
+/// Fails unless each check was answered by one of `codes`, and nearly all of them soon.
+#[track_caller]
+fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
+    let failed = |check: &&Check| check.code.is_none_or(|code| !codes.contains(&code));
+    let failed: Vec<&Check> = checks.iter().filter(failed).collect();
+    assert!(
+        failed.is_empty(),
+        "{what}: {} of {} failed: {:?}",
+        failed.len(),
+        checks.len(),
+        failed[0]
+    );
+    let mut took: Vec<Duration> = checks.iter().map(|check| check.took).collect();
+    took.sort();
+    let at = |percent: usize| *took.get(took.len() * percent / 100).expect("there were some");
+    eprintln!("{what}: {} checks, p50 {:?}, p99 {:?}", took.len(), at(50), at(99));
+    let still = watch.longest();
+    let told = format!("{what}: one in a hundred waits for {:?}", at(99));
+    assert!(at(99) <= ANSWER_MAX + still, "{told}, and the machine stood still for {still:?}");
+}
+
+/// Spec: SEC-43.
+#[test]
+fn a_crowd_costs_no_leader_and_no_health_check() {
+    // Shorter than the flood: a leader that it keeps from its lease is lost.
+    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {
+        return;
+    };
+    let leader = cluster.wait_settled(30);
+    let others = cluster.others(leader);
+    let epoch = |cluster: &Cluster| Some(cluster.nodes[leader].dump()?["lease"]["epoch"].clone());
+    let before = (cluster.timeline(leader), epoch(&cluster).expect("a dump"));
+
+    raise_limit();
+    let load = Load::start(&cluster);
+    wait_until("all connections to be open", 240, || load.is_complete());
+    let began = Instant::now();
+    std::thread::sleep(FLOOD);
+    let watch = &load.watch;
+    report("the leader", &load.since(leader, began), &[200], watch);
+    others.iter().for_each(|k| report("a replica", &load.since(*k, began), &[503], watch));
+    assert_eq!(cluster.wait_writable(60), leader);
+    let after = || Some((cluster.timeline(leader), epoch(&cluster)?));
+    wait_until("the same lease as before", 60, || after().is_some_and(|after| after == before));
+
+    let killed = Instant::now();
+    cluster.nodes[leader].kill();
+    let leads = |k: &usize| load.latest(*k) == Some(200);
+    wait_until("the next leader to answer as one", 60, || others.iter().any(leads));
+    eprintln!("balancers find the next leader after {:?}", killed.elapsed());
+    std::thread::sleep(Duration::from_secs(2));
+    let seen = |k: usize| load.since(k, killed);
+    others.iter().for_each(|k| report("meanwhile", &seen(*k), &[200, 503], watch));
+    assert!(others.contains(&cluster.wait_writable(60)));
+}

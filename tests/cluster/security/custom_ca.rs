@@ -1,0 +1,113 @@
+//! Nodes whose certificates an authority of the operator's own has signed (SEC-18).
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use surus::host::config::load_file;
+use surus::host::peer::{Access, Hello, Key, OwnKeys, PeerEvent, Peers, Pki};
+use surus::host::storage::raft_log::PrivateKey;
+use surus::pure::config::HostPort;
+
+use super::identity::{described, raft_addr, run, stored_keys};
+use crate::authority::{Authority, KINDS};
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+
+/// The change of a node's file that gives it a certificate of this authority.
+fn certified(cluster: &Cluster, k: usize, by: &Authority, asks: bool) -> Value {
+    let name = &cluster.nodes[k].name;
+    // Another one each time, as the node may still use the one of before.
+    let file = format!("{name}-{}", cluster.began().elapsed().as_millis());
+    let pair = by.sign(&file, &format!("URI:surus:e2e/{name}"), KINDS[0]);
+    cluster.give_away(&pair.certfile);
+    cluster.give_away(&pair.keyfile);
+    let cafile = asks.then(|| by.cafile());
+    json!({"raft": {"tls": {"certfile": pair.certfile, "keyfile": pair.keyfile, "cafile": cafile}}})
+}
+
+/// What a node answers to a process that knows the password and greets as this member.
+fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: Pki) -> String {
+    run(async {
+        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let any = HostPort { host: "127.0.0.1".into(), port: 0 };
+        let spawned = Peers::spawn(&any, hello, Access::Key(key.into())).await;
+        let (peers, mut events) = spawned.expect("it binds");
+        peers.set_keys(OwnKeys::new(keys).expect("keys"));
+        peers.set_pki(pki);
+        peers.set_targets(vec![raft_addr(cluster, by)]);
+        let answered = async {
+            while let Some(event) = events.recv().await {
+                match event {
+                    PeerEvent::TurnedAway { reason, .. } => return reason.to_string(),
+                    PeerEvent::Up { .. } => return "it is let in".to_owned(),
+                    _ => {}
+                }
+            }
+            "it is gone".to_owned()
+        };
+        tokio::time::timeout(Duration::from_secs(20), answered).await.expect("an answer")
+    })
+}
+
+/// A certificate of the authority and a key that the log does not know; then the key of a member and a certificate of
+/// another authority.
+/// Spec: SEC-11, SEC-18.
+#[test]
+fn neither_a_certificate_nor_a_key_is_enough_alone() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let [ours, foreign] = ["ours", "foreign"].map(|name| Authority::new(&cluster.root(), name));
+    for k in cluster.numbers() {
+        cluster.edit(k, &certified(&cluster, k, &ours, true));
+        cluster.start(k);
+    }
+    let leader = cluster.wait_settled(60);
+    let away = cluster.others(leader)[0];
+    let (id, _) = described(&cluster, leader, away);
+    cluster.nodes[away].kill();
+    let known = stored_keys(&cluster, away);
+    let drawn = [PrivateKey::draw().expect("a key")];
+    let name = cluster.nodes[away].name.clone();
+    for (keys, by, wanted) in [
+        (&drawn[..], &ours, "has the key"),
+        (&known[..], &foreign, "no authority of raft.tls.cafile has signed it"),
+    ] {
+        cluster.edit(away, &certified(&cluster, away, by, false));
+        let config = load_file(&cluster.nodes[away].config()).expect("a good file");
+        let pki = Pki::of(&config).expect("good files");
+        let hello = Hello::new("service/e2e", id, &name, "127.0.0.1:1");
+        let told = answer(&cluster, leader, hello, keys, pki);
+        assert!(told.contains(wanted), "{told}");
+    }
+    cluster.edit(away, &certified(&cluster, away, &ours, true));
+    cluster.start(away);
+    assert_eq!(cluster.wait_settled(40), leader);
+}
+
+/// The recipe of docs/security.md: no daemon is restarted, and a renewal ends no connection.
+/// Spec: SEC-18.
+#[test]
+fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let (leader, writers) = (cluster.leader(), cluster.writers());
+    let ours = Authority::new(&cluster.root(), "ours");
+    let lost = || cluster.nodes.iter().map(|node| node.said("lost a peer")).sum::<usize>();
+    let mut before = 0;
+    // They are shown; they are asked for; they are renewed.
+    for asks in [false, true, true] {
+        before = lost();
+        for (k, node) in cluster.nodes.iter().enumerate() {
+            let reloaded = "was reloaded: in force: raft.tls";
+            let count = node.said(reloaded);
+            cluster.edit(k, &certified(&cluster, k, &ours, asks));
+            node.signal(Signal::HUP);
+            wait_until("the reload", 10, || node.said(reloaded) > count);
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+    assert_eq!(lost(), before, "the renewal has ended a connection");
+    assert!(before > 0, "no connection began anew when certificates were asked for");
+    let refused = "shows no certificate";
+    assert!(cluster.nodes.iter().all(|node| node.said(refused) == 0), "{refused}");
+    assert_eq!(cluster.wait_settled(20), leader, "the leader stays");
+    let seen = writers.stop();
+    assert!(seen.longest_gap() < Duration::from_secs(2), "{:?}", seen.longest_gap());
+}

@@ -1,0 +1,80 @@
+//! Somebody who knows the password, and has stolen the arbiter's key, speaks as the arbiter (SEC-9).
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
+use surus::host::storage::raft_log::{PrivateKey, SledLog};
+use surus::pure::config::HostPort;
+use surus::pure::consensus::lease::Nonce;
+use surus::pure::consensus::message::PeerMessage;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+
+/// Both other daemons are frozen, and their answers are forged: the guard stops PostgreSQL all the same.
+/// Spec: SEC-9.
+#[test]
+fn forged_answers_keep_no_primary_alive() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.wait_settled(60);
+    let number = |key: &str| cluster.nodes[leader].dump().and_then(|d| d["raft"][key].as_u64());
+    wait_until("another to arbitrate", 20, || {
+        number("leader").is_some_and(|id| id != 0 && Some(id) != number("id"))
+    });
+    let arbiter = number("leader").expect("it was there");
+    let is_arbiter = |k: &usize| {
+        cluster.nodes[*k].dump().is_some_and(|dump| dump["raft"]["id"].as_u64() == Some(arbiter))
+    };
+    let stolen = cluster.others(leader).into_iter().find(is_arbiter).expect("it answers");
+    let stolen = SledLog::read_stopped(&cluster.nodes[stolen].state().join("log"));
+    let stolen = stolen.expect("it can be read").keys;
+    let primary = cluster.nodes[leader].postmaster().expect("it runs");
+    for k in cluster.others(leader) {
+        cluster.nodes[k].signal(Signal::STOP);
+    }
+    let at = &cluster.nodes[leader].at;
+    let holder = HostPort { host: at.host.clone(), port: at.raft };
+    let over = Arc::new(AtomicBool::new(false));
+    let end = over.clone();
+    let forging = std::thread::spawn(move || forge(&holder, arbiter, &stolen, &end));
+    // Its daemon may start it again as a standby at once.
+    let is_gone = || cluster.nodes[leader].postmaster() != Some(primary);
+    wait_until("the guard to stop PostgreSQL", 15, is_gone);
+    over.store(true, SeqCst);
+    assert!(forging.join().expect("the forger ends"), "the forger was not let in");
+    for k in cluster.others(leader) {
+        cluster.nodes[k].signal(Signal::CONT);
+    }
+    cluster.wait_settled(60);
+}
+
+/// Answers every renewal that may be until PostgreSQL is stopped, for two minutes at most, which is longer than that is
+/// waited for: if they counted, it would end all the same once no more of them came. True if it was connected at all.
+fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBool) -> bool {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let own = HostPort { host: "127.0.0.1".into(), port: 0 };
+        let hello = Hello::new("service/e2e", arbiter, "forger", "127.0.0.1:1");
+        let (peers, _events) =
+            Peers::spawn(&own, hello, Access::Key(key.into())).await.expect("binds");
+        peers.set_keys(OwnKeys::new(stolen).expect("keys"));
+        peers.set_targets(vec![holder.clone()]);
+        let mut sent = false;
+        for _ in 0..1_200 {
+            if sent && over.load(SeqCst) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            for (epoch, serial) in (1..4).flat_map(|epoch| (1..150).map(move |s| (epoch, s))) {
+                let nonce = Nonce::default();
+                let answer =
+                    PeerMessage::RenewAck { epoch, serial, applied: 1, nonce, ttl_ms: None };
+                let answer = serde_json::to_vec(&answer).expect("plain data");
+                sent |= peers.send(holder, Frame::Peer(answer));
+            }
+        }
+        sent
+    })
+}

@@ -1,0 +1,187 @@
+//! Attacks from a node of the cluster: by an account without rights, and by a program that has a
+//! member's key and answers in its place. `forged`, `identity`, `encrypted` and `crowd` hold what
+//! else is tried on whole clusters.
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command as Program;
+use std::time::{Duration, Instant};
+
+use protobuf::Message as _;
+use raft::eraftpb::{Entry, Message, MessageType};
+use serde_json::json;
+use surus::host::os::account::Account;
+use surus::host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, OwnKeys, Peers};
+use surus::host::storage::raft_log::{Loaded, SledLog};
+use surus::pure::cluster::state::command::Command;
+use surus::pure::config::HostPort;
+use surus::pure::consensus::io::Proposal;
+use surus::pure::consensus::message::{Named, PeerMessage};
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::sql::PASSWORD;
+use crate::harness::{http, process};
+
+const FLOOD: Duration = Duration::from_secs(10);
+
+/// The passwords in the nodes' files.
+const SECRETS: [&str; 4] = [PASSWORD, "repl-geheim", "rewind-geheim", "raft-geheim"];
+
+/// All that this account can read of the nodes' files and processes, and the names of what it can change.
+fn looked(account: &Account, root: &Path) -> (String, String) {
+    let run = |script: &str, words: Vec<String>| {
+        let mut shell = Program::new("sh");
+        shell.args(["-c", script]).arg(root).args(words).current_dir("/");
+        let output = shell.uid(account.uid).gid(account.gid).output().expect("it runs");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let of_process = |pid: i32| ["cmdline", "environ"].map(|name| format!("/proc/{pid}/{name}"));
+    let processes = process::of(root).into_iter().flat_map(of_process).collect();
+    let read = run("cat /dev/null \"$@\"; find \"$0\" -type f -readable -exec cat {} +", processes);
+    (read, run("find \"$0\" -writable -not -type l", Vec::new()))
+}
+
+/// The account looks while the cluster begins and a copy is made: at arguments, environments, logs,
+/// notes and sockets.
+/// Spec: SEC-34.
+#[test]
+fn an_account_without_rights_finds_no_secret_and_no_way_in() {
+    let Ok(nobody) = Account::by_name("nobody") else { return };
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::default() }) else { return };
+    for node in &cluster.nodes {
+        fs::set_permissions(node.config(), Permissions::from_mode(0o600)).expect("chmod");
+    }
+    (0..2).for_each(|k| cluster.start(k));
+    let root = cluster.root();
+    let mut found = BTreeSet::new();
+    wait_until("all nodes to stream", 90, || {
+        let (read, _) = looked(&nobody, &root);
+        found.extend(SECRETS.into_iter().filter(|secret| read.contains(secret)));
+        cluster.settled().is_some()
+    });
+    assert_eq!(found, BTreeSet::new());
+    let (read, changes) = looked(&nobody, &root);
+    assert!(read.contains("surus"), "it sees the daemons, and nothing of theirs");
+    assert_eq!(changes, "", "and connects to no socket");
+    let dump = cluster.nodes[0].dump().expect("it takes no password").to_string();
+    assert!(!SECRETS.iter().any(|secret| dump.contains(secret)));
+}
+
+fn raft_message(
+    kind: MessageType,
+    (from, to): (u64, u64),
+    change: impl FnOnce(&mut Message),
+) -> Frame {
+    let mut message = Message::default();
+    message.set_msg_type(kind);
+    (message.from, message.to) = (from, to);
+    change(&mut message);
+    Frame::Raft(message.write_to_bytes().expect("it fits"))
+}
+
+fn peer_message(message: &PeerMessage) -> Frame {
+    Frame::Peer(serde_json::to_vec(message).expect("plain data"))
+}
+
+/// Frames that an attacker with the key of the member `own` sends to the member `to`.
+fn attacks(own: u64, to: u64) -> Vec<Frame> {
+    let command = Command::PatchConfig { patch: json!({"x": "x".repeat(5 << 20)}) };
+    let proposal = Proposal { origin: own, ticket: 0, command };
+    let data = serde_json::to_vec(&proposal).expect("plain data");
+    let whole_host = (1..20_000).map(|port| (port, Named::At(format!("127.0.0.1:{port}"))));
+    vec![
+        // The last term that there can be: no member could be elected after it.
+        raft_message(MessageType::MsgAppendResponse, (own, to), |message| {
+            message.term = (1 << 48) - 1;
+        }),
+        // An entry that fits into no message to the others.
+        raft_message(MessageType::MsgPropose, (own, to), |message| {
+            message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
+        }),
+        peer_message(&PeerMessage::Book(whole_host.collect())),
+        peer_message(&PeerMessage::Leave { id: to }),
+        Frame::Peer(vec![b'['; FRAME_BYTES_MAX - 1]),
+        Frame::Raft(vec![b'x'; FRAME_BYTES_MAX - 1]),
+    ]
+}
+
+/// Sends all attacks again and again, from the member's own address; true if it was ever connected.
+fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let identity = stolen.identity.clone().expect("it was a member");
+        let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+        let (id, cluster_id) = (identity.raft_id, identity.cluster_id);
+        let hello = Hello::new("service/e2e", id, name, &at.to_string());
+        let hello = Hello { cluster_id, cluster_epoch: identity.cluster_epoch, ..hello };
+        let spawned = Peers::spawn(&at, hello, Access::Key(key.into())).await;
+        let (peers, mut events) = spawned.expect("the address is free");
+        tokio::spawn(async move { while events.recv().await.is_some() {} });
+        peers.set_keys(OwnKeys::new(&stolen.keys).expect("keys"));
+        peers.set_targets(others.iter().map(|(addr, _)| addr.clone()).collect());
+        let all: Vec<_> = others.iter().map(|(addr, to)| (addr, attacks(id, *to))).collect();
+        let (began, mut sent) = (Instant::now(), false);
+        while began.elapsed() < FLOOD {
+            for (addr, frames) in &all {
+                frames.iter().for_each(|frame| sent |= peers.send(addr, frame.clone()));
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        sent
+    })
+}
+
+/// Resident memory of a process in MiB.
+fn memory(pid: i32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
+    line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
+}
+
+/// The leader goes on, the log takes what the operator wants, and the member comes back afterwards.
+/// Spec: SEC-9.
+#[test]
+fn a_member_with_a_good_key_that_floods_costs_no_leader() {
+    // Shorter than the flood: a leader that it keeps from its lease is lost.
+    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {
+        return;
+    };
+    let leader = cluster.leader();
+    let (stolen, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let lease = |cluster: &Cluster| Some(cluster.nodes[leader].dump()?["lease"]["epoch"].clone());
+    let raft_addr = |k: usize| {
+        let at = cluster.address(k);
+        HostPort { host: at.host.clone(), port: at.raft }
+    };
+    let number = |k: usize| cluster.nodes[k].dump().and_then(|dump| dump["raft"]["id"].as_u64());
+    let others = [leader, other].map(|k| (raft_addr(k), number(k).expect("it answers")));
+    let (at, name) = (raft_addr(stolen), cluster.nodes[stolen].name.clone());
+    cluster.nodes[stolen].kill();
+    let keys = SledLog::read_stopped(&cluster.nodes[stolen].state().join("log")).expect("readable");
+    let agrees = |cluster: &Cluster, wait: u64| {
+        let change = json!({"loop_wait": wait}).to_string();
+        let answer = http::patch(&cluster.nodes[leader].rest(), "/config", &change);
+        answer.is_some_and(|(code, _)| code == 200)
+    };
+    wait_until("the other two to agree on something", 60, || agrees(&cluster, 2));
+    let before = (cluster.timeline(leader), lease(&cluster).expect("a dump"));
+    let daemons = [leader, other].map(|k| cluster.nodes[k].daemon());
+    let memory_before = daemons.map(memory);
+
+    let flood = std::thread::spawn(move || floods(at, &name, &keys, &others));
+    std::thread::sleep(FLOOD / 2);
+    wait_until("them to agree all the same", 60, || agrees(&cluster, 1));
+    assert!(flood.join().expect("it ends"), "it was not let in");
+    let grown = [0, 1].map(|k| memory(daemons[k]).saturating_sub(memory_before[k]));
+    eprintln!("the daemons have grown by {grown:?} MiB");
+    assert!(grown.iter().all(|grown| *grown < 256), "{grown:?} MiB");
+
+    cluster.start(stolen);
+    assert_eq!(cluster.wait_settled(60), leader);
+    assert_eq!((cluster.timeline(leader), lease(&cluster).expect("a dump")), before);
+}

@@ -1,0 +1,172 @@
+//! Somebody greets as a member that is away (SEC-11), or that was removed (SEC-16); and keys change (SEC-15).
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
+use surus::host::storage::raft_log::{PrivateKey, SledLog};
+use surus::pure::config::HostPort;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+
+/// What the log says of this node: raft id and description.
+pub fn described(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
+    let dump = cluster.nodes[by].dump().expect("it answers");
+    let members = dump["cluster"]["members"].as_object().expect("members").clone();
+    let name = &cluster.nodes[of].name;
+    let (id, member) = members.into_iter().find(|(_, m)| m["name"] == **name).expect("a member");
+    (id.parse().expect("a raft id"), member)
+}
+
+/// Where the others dial a node.
+pub fn raft_addr(cluster: &Cluster, k: usize) -> HostPort {
+    let at = &cluster.nodes[k].at;
+    HostPort { host: at.host.clone(), port: at.raft }
+}
+
+/// The keys in a node's state directory; its daemon does not run.
+pub fn stored_keys(cluster: &Cluster, k: usize) -> Vec<PrivateKey> {
+    SledLog::read_stopped(&cluster.nodes[k].state().join("log")).expect("it can be read").keys
+}
+
+pub fn run<T>(work: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(work)
+}
+
+/// Somebody who knows the password greets these nodes under this id and name, with these keys; the greeting.
+async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (Peers, Hello) {
+    let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
+    let any = HostPort { host: "127.0.0.1".into(), port: 0 };
+    let hello = Hello::new("service/e2e", id, name, "");
+    let spawned = Peers::spawn(&any, hello.clone(), Access::Key(key.into())).await;
+    let (peers, mut events) = spawned.expect("it binds");
+    tokio::spawn(async move { while events.recv().await.is_some() {} });
+    peers.set_keys(OwnKeys::new(keys).expect("keys"));
+    let hello = Hello { raft_addr: peers.local_addr().to_string(), ..hello };
+    peers.set_hello(hello.clone());
+    peers.set_targets(to.to_vec());
+    (peers, hello)
+}
+
+/// Asks these nodes for so many seconds to let this member in, or to dial it at another address.
+async fn asks(peers: &Peers, to: &[HostPort], (id, member): (u64, &Value), seconds: u64) {
+    let message = json!({"join": {"id": id, "member": member}}).to_string().into_bytes();
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(seconds) {
+        for addr in to {
+            peers.send(addr, Frame::Peer(message.clone()));
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Greets these nodes as the member from another address, and asks them to take it over; whether one did.
+fn takes_the_place(
+    cluster: &Cluster,
+    to: &[usize],
+    (id, mut member): (u64, Value),
+    keys: &[PrivateKey],
+) -> bool {
+    let addrs: Vec<HostPort> = to.iter().map(|k| raft_addr(cluster, *k)).collect();
+    let own = run(async {
+        let name = member["name"].as_str().expect("a name").to_owned();
+        let (peers, hello) = greets(id, &name, keys, &addrs).await;
+        member["raft_addr"] = json!(hello.raft_addr);
+        member.as_object_mut().expect("a member").remove("key");
+        asks(&peers, &addrs, (id, &member), 5).await;
+        hello.raft_addr
+    });
+    to.iter().any(|k| {
+        let dump = cluster.nodes[*k].dump().unwrap_or_default();
+        dump["cluster"]["members"][id.to_string()]["raft_addr"] == *own
+    })
+}
+
+/// Spec: SEC-9, SEC-11.
+#[test]
+fn the_password_alone_gives_nobody_the_place_of_a_member_that_is_away() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let away = cluster.others(leader)[0];
+    let member = described(&cluster, leader, away);
+    cluster.nodes[away].kill();
+    let own = [PrivateKey::draw().expect("a key")];
+    assert!(
+        !takes_the_place(&cluster, &cluster.others(away), member, &own),
+        "it is the member now"
+    );
+    cluster.start(away);
+    assert_eq!(cluster.wait_settled(40), leader);
+}
+
+/// With its own key.
+/// Spec: SEC-16.
+#[test]
+fn a_removed_member_does_not_come_back_under_its_old_id() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let lost = cluster.others(leader)[0];
+    let member = described(&cluster, leader, lost);
+    cluster.nodes[lost].kill();
+    let name = cluster.nodes[lost].name.clone();
+    wait_until("the removal", 30, || {
+        cluster.ctl(leader, &["members", "remove", &name, "--force"]).0 == 0
+    });
+    let (others, keys) = (cluster.others(lost), stored_keys(&cluster, lost));
+    assert!(!takes_the_place(&cluster, &others, member, &keys), "it is a member again");
+}
+
+/// Whoever asks to be let in under a name that is taken is dialled, to be told so: then it greets with the address
+/// of a member, which must not count as gone.
+/// Spec: SEC-9.
+#[test]
+fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
+    let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let victim = cluster.others(leader)[0];
+    let (id, mut member) = described(&cluster, leader, victim);
+    let is_connected = || {
+        let peers = cluster.nodes[leader].dump().expect("it answers")["raft"]["peers"].clone();
+        let mut peers = peers.as_array().cloned().unwrap_or_default().into_iter();
+        peers.any(|peer| peer["id"] == id && peer["connected"] == true)
+    };
+    assert!(is_connected());
+    run(async {
+        let to = [raft_addr(&cluster, leader)];
+        let own = [PrivateKey::draw().expect("a key")];
+        let (peers, hello) = greets(7, "stranger", &own, &to).await;
+        member["raft_addr"] = json!(hello.raft_addr);
+        member.as_object_mut().expect("a member").remove("key");
+        asks(&peers, &to, (7, &member), 3).await;
+        peers.set_hello(Hello { raft_addr: raft_addr(&cluster, victim).to_string(), ..hello });
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    });
+    assert!(is_connected(), "the leader does not know it any more");
+}
+
+/// One is down meanwhile, knows the old keys of the others, and comes back; then it gets another one too.
+/// Spec: SEC-15.
+#[test]
+fn keys_change_under_load_and_no_connection_is_lost() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let (other, away) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let names: Vec<String> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
+    let writers = cluster.writers();
+    cluster.nodes[away].kill();
+    wait_until("the others to notice", 10, || cluster.nodes[leader].said("lost a peer") > 0);
+    std::thread::sleep(Duration::from_secs(2));
+    let lost = |cluster: &Cluster| [leader, other].map(|k| cluster.nodes[k].said("lost a peer"));
+    let (before, (_, old)) = (lost(&cluster), described(&cluster, leader, leader));
+    let (code, said) = cluster.ctl(other, &["members", "rekey", &names[leader], &names[other]]);
+    assert!(code == 0 && said.contains(&format!("{} has the key", names[leader])), "{said}");
+    assert_ne!(described(&cluster, other, leader).1["key"], old["key"]);
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(lost(&cluster), before, "a connection ended");
+    cluster.start(away);
+    assert_eq!(cluster.wait_settled(40), leader);
+    let (code, said) = cluster.ctl(leader, &["members", "rekey", &names[away]]);
+    assert_eq!(code, 0, "{said}");
+    assert!(writers.stop().longest_gap() < Duration::from_secs(2));
+    assert!(cluster.nodes.iter().all(|node| node.said("has the key") == 0), "nobody was refused");
+}

@@ -1,0 +1,113 @@
+//! TLS on the REST interface, with Patroni's keys.
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::recorder::Recorder;
+
+/// A certificate for 127.0.0.1 that signs itself, with its key in the same file.
+fn certificate(at: &Path) -> PathBuf {
+    let (cert, key) = (at.join("rest.pem"), at.join("rest.key"));
+    let made = Command::new("openssl")
+        .args(["req", "-new", "-x509", "-days", "30", "-nodes", "-subj", "/CN=rest"])
+        .args(["-addext", "subjectAltName=IP:127.0.0.1", "-out"])
+        .arg(&cert)
+        .arg("-keyout")
+        .arg(&key)
+        .output()
+        .expect("openssl");
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    let both = [std::fs::read(&cert), std::fs::read(&key)].map(|text| text.expect("it is there"));
+    std::fs::write(&cert, both.concat()).expect("it can be written");
+    cert
+}
+
+/// Spec: SEC-20.
+#[test]
+fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
+    let cert = certificate(&cluster.root());
+    cluster.give_away(&cert);
+    let tls = json!({"certfile": cert, "cafile": cert, "verify_client": "optional"});
+    cluster.edit(0, &json!({ "restapi": tls }));
+    cluster.start(0);
+    wait_until("the leader, as ctl shows it", 60, || {
+        let (code, said) = cluster.ctl(0, &["list"]);
+        code == 0 && said.contains("Leader") && said.contains("running")
+    });
+    assert!(http::get_json(&cluster.nodes[0].rest(), "/cluster").is_none(), "plain HTTP");
+    let set = ["edit-config", "-s", "loop_wait=2", "--force"];
+    let (code, said) = cluster.ctl(0, &set);
+    assert_eq!(code, 0, "{said}");
+    let cache = cluster.nodes[0].data().join("patroni.dynamic.json");
+    wait_until("the copy for Patroni", 20, || {
+        let text = std::fs::read_to_string(&cache).unwrap_or_default();
+        serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|it| it["loop_wait"] == 2)
+    });
+
+    // The same address, without a certificate of its own.
+    let door = format!("https://{}", cluster.nodes[0].rest());
+    let client = json!({"ctl": {"cacert": cert}, "restapi": null}).to_string();
+    let file = cluster.root().join("client.yml");
+    std::fs::write(&file, client).expect("it can be written");
+    let ask = |words: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        let output = command.args(["ctl", "-d", &door, "-c"]).arg(&file).args(words).output();
+        let output = output.expect("it runs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    assert!(ask(&["list"]).contains("Leader"), "reads need none: {}", ask(&["list"]));
+    let refused = ask(&["edit-config", "-s", "loop_wait=3", "--force"]);
+    assert!(refused.contains("client certificate required"), "{refused}");
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+    command.args(["ctl", "-d", &door, "list"]).env("HOME", cluster.root());
+    let output = command.env("PATRONI_CTL_CACERT", &cert).output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(said.contains("Leader"), "the environment alone says whom to trust: {output:?}");
+}
+
+/// No certificate is configured, and all connections to the nodes are recorded: those from a node
+/// with its own file, and those from another host that knows one address.
+/// Spec: SEC-21, SEC-28.
+#[test]
+fn no_password_of_the_rest_interface_travels_in_clear() {
+    let login = json!({"username": "admin", "password": "rest-geheim"});
+    let file = json!({"restapi": {"authentication": login}});
+    let Some(mut cluster) = Cluster::plan(Spec { file, ..Spec::default() }) else { return };
+    let recorders: Vec<Recorder> =
+        cluster.nodes.iter().map(|node| Recorder::start(node.at.rest)).collect();
+    let ways: Vec<String> = recorders.iter().map(|way| format!("127.0.0.1:{}", way.port)).collect();
+    for (k, way) in ways.iter().enumerate() {
+        cluster.edit(k, &json!({"restapi": {"connect_address": way}}));
+        cluster.start(k);
+    }
+    cluster.wait_settled(60);
+    for node in &cluster.nodes {
+        wait_until("the certificates of all", 20, || {
+            let body = http::get_json(&node.rest(), "/cluster").unwrap_or_default();
+            let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
+            members.len() == 3 && members.values().all(|member| member["certificate"].is_string())
+        });
+    }
+    let all = ["reload", "e2e", "--force"];
+    let (_, said) = cluster.ctl(0, &all);
+    let reloaded = |said: &str| said.matches("Reload request received for member").count();
+    assert_eq!(reloaded(&said), 3, "{said}");
+
+    let client = json!({"ctl": {"authentication": login}, "restapi": null}).to_string();
+    let file = cluster.root().join("client.yml");
+    std::fs::write(&file, client).expect("it can be written");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+    command.args(["ctl", "-d", &ways[1], "-c"]).arg(&file).args(all);
+    let output = command.output().expect("it runs");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(reloaded(&said), 3, "{said}");
+    for recorder in &recorders {
+        let sent = recorder.sent();
+        assert!(!sent.is_empty() && !sent.contains("authorization"), "{sent}");
+    }
+}

@@ -1,0 +1,90 @@
+//! A Raft log that is compacted while a member is away, and daemons begin again meanwhile.
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::Value;
+use surus::host::storage::raft_log::SledLog;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+
+/// Changes of one round. Each makes two entries, itself and the record of who asked for it: together more
+/// than those after which the log is compacted (`SNAPSHOT_EVERY`).
+const CHANGES: usize = 1_300;
+
+/// Changes that are under way at once: they share a write of the log.
+const CLIENTS: usize = 16;
+
+/// `SURUS_ALL=1` takes five, which are 13,000 entries.
+fn rounds() -> usize {
+    if std::env::var_os("SURUS_ALL").is_some() { 5 } else { 1 }
+}
+
+/// Sets a key that makes entries, and nothing to do; again where it is refused, as without a majority.
+#[track_caller]
+fn set(rest: &str, key: &str, value: usize) {
+    let change = format!(r#"{{"{key}": {value}}}"#);
+    wait_until("a change", 60, || matches!(http::patch(rest, "/config", &change), Some((200, _))));
+}
+
+/// One round of changes. In its middle the daemons of these nodes are killed and started, one after the other.
+fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
+    let done = AtomicUsize::new(0);
+    std::thread::scope(|scope| {
+        for client in 0..CLIENTS {
+            let done = &done;
+            scope.spawn(move || {
+                for number in (client..CHANGES).step_by(CLIENTS) {
+                    set(rest, "maximum_lag_on_failover", 100_000_000 + number);
+                    done.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        wait_until("half of the changes", 240, || done.load(Ordering::Relaxed) > CHANGES / 2);
+        for k in again {
+            cluster.nodes[k].kill_daemon();
+            cluster.start(k);
+            // Not before there is a majority again.
+            set(&cluster.nodes[k].rest(), "maximum_lag_on_failover", 100_000_000);
+        }
+    });
+}
+
+/// True when all nodes have applied the same entries, this last one included, and hold the same state by them.
+fn agree(cluster: &Cluster, last: usize) -> bool {
+    let state = |k: usize| cluster.nodes[k].dump().map(|dump| dump["cluster"].clone());
+    let states: Option<Vec<Value>> = cluster.numbers().into_iter().map(state).collect();
+    states.is_some_and(|all| {
+        let has_last = all[0]["config"]["maximum_lag_on_syncnode"] == last;
+        has_last && all.iter().all(|state| *state == all[0])
+    })
+}
+
+/// The entries that it lacks are gone: it gets a snapshot, and then takes over.
+#[test]
+fn a_member_that_was_away_gets_a_snapshot_and_can_lead() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let first = cluster.wait_settled(30);
+    let [away, other] = [0, 1].map(|nth| cluster.others(first)[nth]);
+    cluster.nodes[away].kill();
+    let rest = cluster.nodes[first].rest();
+    (0..rounds()).for_each(|_| change_much(&mut cluster, &rest, [other, first]));
+    // A key of its own: a change that was given up may still be on its way.
+    set(&rest, "maximum_lag_on_syncnode", CHANGES);
+    cluster.start(away);
+    wait_until("one state everywhere", 60, || agree(&cluster, CHANGES));
+
+    // The restarts may have cost the first one the lead.
+    let leader = cluster.wait_settled(60);
+    let third = cluster.others(leader).into_iter().find(|k| *k != away).expect("there are three");
+    cluster.nodes[third].kill();
+    cluster.nodes[leader].kill();
+    cluster.start(third);
+    assert_ne!(cluster.wait_writable(40), leader);
+    cluster.nodes[away].kill();
+    let kept =
+        SledLog::read_stopped(&cluster.nodes[away].state().join("log")).expect("a whole log");
+    assert!(
+        kept.snapshot.is_some() && kept.entries.iter().all(|entry| entry.0 > 1_000),
+        "it has the snapshot"
+    );
+}

@@ -1,0 +1,156 @@
+//! The daemon dies right after a record was written, at every step of the flows that make and
+//! change a cluster, and is started again: the flow resumes, nothing is done twice.
+//!
+//! Needs a debug build: only there the daemon knows SURUS_CRASH_AT.
+use std::fs;
+use std::thread::JoinHandle;
+
+use crate::admin::single_node::leads;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+
+/// Dies by a signal, as asked.
+#[track_caller]
+fn crashes(cluster: &mut Cluster, k: usize, at: &str) {
+    assert_eq!(cluster.nodes[k].wait_exit(60), None, "the daemon aborts at {at}");
+}
+
+/// Each daemon of this node dies at the next of these records; the last one lives.
+#[track_caller]
+fn crash_at_each(cluster: &mut Cluster, k: usize, records: &[&str]) {
+    for at in records {
+        cluster.start_with(k, &[("SURUS_CRASH_AT", at)]);
+        crashes(cluster, k, at);
+    }
+    cluster.start(k);
+}
+
+/// Who crashes is decided by the cluster: the one that founds it.
+fn creation_survives(nodes: usize, records: &[&str]) {
+    // Else the guard stops PostgreSQL before one of the daemons has renewed the lease, and the attempt has failed.
+    let spec = Spec { nodes, ttl_s: 60, ..Spec::default() };
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
+    let counted = cluster.count_initdb();
+    (0..nodes).for_each(|k| cluster.start_with(k, &[("SURUS_CRASH_AT", records[0])]));
+    let mut crashed = None;
+    wait_until(&format!("a crash at {}", records[0]), 60, || {
+        crashed = cluster.numbers().into_iter().find(|k| !cluster.nodes[*k].is_running());
+        crashed.is_some()
+    });
+    let founder = crashed.expect("just found");
+    crashes(&mut cluster, founder, records[0]);
+    crash_at_each(&mut cluster, founder, &records[1..]);
+    cluster.wait_settled(60);
+    let finished = fs::read_to_string(counted).expect("initdb was run").matches("finished").count();
+    assert_eq!(finished, 1, "after crashes at {records:?} the cluster was made {finished} times");
+    let first = cluster.system_identifier(0);
+    assert!(first.is_some());
+    for k in cluster.numbers() {
+        assert_eq!(cluster.system_identifier(k), first);
+    }
+}
+
+/// Spec: I-5, EX-21.
+#[test]
+fn bootstrap_resumes_after_a_crash_at_any_step() {
+    let states = ["creating", "starting", "creating_roles", "bootstrapped"];
+    let records = states.map(|state| format!("bootstrap:{state}"));
+    creation_survives(1, &records.each_ref().map(String::as_str));
+    creation_survives(3, &["bootstrap:creating_roles", "cluster_init:publishing"]);
+}
+
+#[test]
+fn the_founding_resumes_after_a_crash_at_any_step() {
+    let states = ["arming", "bootstrapping", "identifying", "publishing", "initialised"];
+    let records = states.map(|state| format!("cluster_init:{state}"));
+    creation_survives(1, &records.each_ref().map(String::as_str));
+}
+
+#[test]
+fn replica_build_resumes_after_a_crash_at_any_step() {
+    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let writers = cluster.writers();
+    let leader = cluster.leader();
+    let replica = cluster.others(leader)[0];
+    // Each line is one build. Behind the start of PostgreSQL the next daemon may end it in another state.
+    let builds: [&[&str]; 4] = [
+        &["waiting", "checking", "clearing", "copying"],
+        &["verifying", "starting"],
+        &["catching_up"],
+        &["streaming"],
+    ];
+    for states in builds {
+        let records: Vec<String> =
+            states.iter().map(|state| format!("replica_build:{state}")).collect();
+        let records: Vec<&str> = records.iter().map(String::as_str).collect();
+        cluster.nodes[replica].kill();
+        cluster.nodes[replica].wipe_data();
+        crash_at_each(&mut cluster, replica, &records);
+        assert_eq!(cluster.wait_settled(60), leader, "after crashes at {records:?}");
+    }
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0);
+    cluster.wait_holds_everywhere(&seen.acked());
+}
+
+#[test]
+fn promote_resumes_after_a_crash_at_any_step() {
+    // Else the guard stops a leader whose last commits are nowhere else.
+    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let writers = cluster.writers();
+    for state in ["arming", "promoting", "recording", "promoted"] {
+        let at = format!("promote:{state}");
+        let leader = cluster.wait_settled(60);
+        let next = cluster.others(leader)[0];
+        cluster.nodes[next].kill_daemon();
+        cluster.start_with(next, &[("SURUS_CRASH_AT", &at)]);
+        switch_over_until_it_ends(&mut cluster, next);
+        crashes(&mut cluster, next, &at);
+        cluster.start(next);
+        cluster.wait_settled(60);
+    }
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    cluster.wait_holds_everywhere(&seen.acked());
+    cluster.wait_same_rows();
+}
+
+/// The next daemon finished the stop and ended with code 0: its service manager left the node down.
+#[test]
+fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
+    for at in ["node:shutting_down", "demote:demoted", "node:giving_up_vote", "node:stopped"] {
+        cluster.start_with(0, &[("SURUS_CRASH_AT", at)]);
+        wait_until("the lead", 60, || leads(&cluster));
+        assert_eq!(cluster.nodes[0].stop(60), None, "the daemon aborts at {at}");
+        cluster.start(0);
+        wait_until("the lead", 60, || {
+            assert!(cluster.nodes[0].is_running(), "it ends by itself after a crash at {at}");
+            leads(&cluster)
+        });
+        assert_eq!(cluster.nodes[0].stop(60), Some(0));
+    }
+}
+
+/// Switches over to this member, as often as it takes, until its daemon has ended. Another one leads where this one does
+/// not receive everything in time, and none does while the arbiter changes.
+fn switch_over_until_it_ends(cluster: &mut Cluster, to: usize) {
+    let mut asked: Option<JoinHandle<()>> = None;
+    wait_until("the next leader's daemon to end", 180, || {
+        let waits = asked.as_ref().is_some_and(|asked| !asked.is_finished());
+        if !waits && let Some(from) = cluster.settled().filter(|leader| *leader != to) {
+            asked = Some(ask(cluster, from, to));
+        }
+        !cluster.nodes[to].is_running()
+    });
+}
+
+/// Asks in a thread of its own: who would give the answer, may die.
+fn ask(cluster: &Cluster, from: usize, to: usize) -> JoinHandle<()> {
+    let at = cluster.nodes[from].rest();
+    let (from, to) = (&cluster.nodes[from].name, &cluster.nodes[to].name);
+    let body = format!("{{\"leader\": \"{from}\", \"candidate\": \"{to}\"}}");
+    std::thread::spawn(move || {
+        eprintln!("switchover: {:?}", http::post(&at, "/switchover", &body));
+    })
+}

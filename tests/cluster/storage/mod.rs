@@ -1,0 +1,6 @@
+//! Tests of crashes, power loss and failing disks.
+pub(crate) mod compaction;
+pub(crate) mod crash;
+pub(crate) mod disk_errors;
+pub(crate) mod power_cut;
+pub(crate) mod stuck_disk;

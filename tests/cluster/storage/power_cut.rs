@@ -1,0 +1,282 @@
+//! Machines lose their power: what was not flushed is gone, under PostgreSQL's data as under the Raft log and the
+//! journal.
+//!
+//! Each node's directory lies on a disk of its own, which forgets at that moment whatever it was not told to keep. CI
+//! has time for the first entry of each list; SURUS_ALL takes them all.
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use surus::pure::postgres::format::controldata;
+use surus::pure::random;
+
+use crate::disk::Loop;
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
+use crate::harness::node::Node;
+use crate::harness::state_disks::node_disks;
+use crate::harness::writers::Writers;
+use crate::replication::sync::synchronous;
+
+const TTL_S: u32 = 6;
+/// Time from the first start within which power is cut, in ms: replicas are copied at its end.
+const CREATION_MS: u64 = 8_000;
+const SEEDS: [u64; 6] = [3, 4, 2, 8, 7, 5];
+const MOMENTS: [Moment; 3] = [Moment::Writes, Moment::ChangesLeader, Moment::CopiesReplica];
+/// Records of a creation, and whether the new data directory is whole by then.
+const CREATION: [(&str, bool); 8] = [
+    ("cluster_init:identifying", true),
+    ("bootstrap:starting", false),
+    ("bootstrap:creating", false),
+    ("bootstrap:creating_roles", false),
+    ("bootstrap:sealing", false),
+    ("cluster_init:bootstrapping", false),
+    ("cluster_init:publishing", true),
+    ("cluster_init:initialised", true),
+];
+
+/// What the cluster does when all nodes lose their power.
+#[derive(Clone, Copy, Debug)]
+enum Moment {
+    Writes,
+    ChangesLeader,
+    CopiesReplica,
+}
+
+/// A cluster whose nodes can lose their power.
+struct Machines {
+    // The first to go: the cluster removes its directories.
+    disks: Vec<Loop>,
+    cluster: Cluster,
+}
+
+fn in_time<T>(all: &[T]) -> &[T] {
+    if std::env::var_os("SURUS_ALL").is_some() { all } else { &all[..1] }
+}
+
+impl Machines {
+    /// Nothing runs yet. PostgreSQL and its tools flush what they write, which they do not in other tests.
+    fn plan(nodes: usize) -> Option<Machines> {
+        let parameters = json!({"fsync": "on", "min_wal_size": "32MB", "max_wal_size": "64MB"});
+        let dcs = json!({"synchronous_mode": true, "postgresql": {"parameters": parameters}});
+        let initdb = json!([{"encoding": "UTF8"}, {"locale": "C"}, "data-checksums"]);
+        let bootstrap = json!({"dcs": dcs, "initdb": initdb});
+        let file = json!({"bootstrap": bootstrap, "postgresql": {"basebackup": []}});
+        let cluster = Cluster::plan(Spec { nodes, ttl_s: TTL_S, file, ..Spec::default() })?;
+        let disks = node_disks(&cluster)?;
+        Some(Machines { disks, cluster })
+    }
+
+    /// Three nodes that stream, with the table that the writers need.
+    fn settled() -> Option<Machines> {
+        let mut machines = Machines::plan(3)?;
+        (0..3).for_each(|k| machines.cluster.start(k));
+        machines.cluster.wait_settled(120);
+        machines.cluster.make_table();
+        Some(machines)
+    }
+
+    /// Cuts the power of these nodes at the same moment.
+    fn cut(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|k| self.disks[*k].cut_power().expect("it has power"));
+        nodes.iter().for_each(|k| self.cluster.nodes[*k].kill());
+    }
+
+    /// The power of these nodes is back, and their daemons start.
+    fn boot(&mut self, nodes: &[usize]) {
+        for k in nodes {
+            self.disks[*k].restore_power().expect("no process uses it");
+            self.cluster.start(*k);
+        }
+    }
+
+    /// Waits until one of these daemons has ended after this record. Looks often: what any process flushes
+    /// meanwhile is not lost any more.
+    #[track_caller]
+    fn await_end(&mut self, nodes: &[usize], record: &str) {
+        let began = Instant::now();
+        while nodes.iter().all(|k| self.cluster.nodes[*k].is_running()) {
+            assert!(began.elapsed() < Duration::from_secs(120), "no daemon ends at {record}");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// The system identifier, which all nodes have.
+    #[track_caller]
+    fn identifier(&self) -> Option<String> {
+        let all = self.cluster.numbers().into_iter();
+        let found: BTreeSet<_> = all.map(|k| self.cluster.system_identifier(k)).collect();
+        assert_eq!(found.len(), 1, "{found:?}");
+        found.into_iter().next().flatten()
+    }
+
+    /// Brings the cluster to this moment; returns the nodes that have power.
+    fn come_to(&mut self, moment: Moment, within: impl FnOnce(u64) -> Duration) -> Vec<usize> {
+        let leader = self.cluster.leader();
+        let others = self.cluster.others(leader);
+        match moment {
+            Moment::Writes => std::thread::sleep(within(1_500)),
+            Moment::ChangesLeader => {
+                self.cut(&[leader]);
+                std::thread::sleep(Duration::from_secs(TTL_S.into()) + within(2_500));
+                return others;
+            }
+            Moment::CopiesReplica => {
+                self.cluster.nodes[others[0]].kill();
+                self.cluster.nodes[others[0]].wipe_data();
+                self.cluster.start(others[0]);
+                std::thread::sleep(within(4_000));
+            }
+        }
+        self.cluster.numbers()
+    }
+
+    /// One node wrote at a time, and whatever was acknowledged is everywhere.
+    #[track_caller]
+    fn assert_whole(&self, writers: Writers) {
+        let seen = writers.stop();
+        assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+        self.cluster.wait_holds_everywhere(&seen.acked());
+        self.cluster.wait_same_rows();
+    }
+}
+
+impl Drop for Machines {
+    /// A disk stays mounted while a process uses it.
+    fn drop(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(Node::kill);
+    }
+}
+
+/// Promises P1, P2 and P7.
+#[test]
+fn a_leader_that_lost_its_power_comes_back_as_a_replica() {
+    let Some(mut machines) = Machines::settled() else { return };
+    let old = machines.cluster.leader();
+    wait_until("a synchronous standby", 30, || synchronous(&machines.cluster, old).len() == 1);
+    let writers = machines.cluster.writers();
+    wait_until("some writes", 20, || writers.acked().len() > 50);
+    let cut = Instant::now();
+    machines.cut(&[old]);
+    let new = machines.cluster.wait_writable(30);
+    assert_ne!(new, old);
+    wait_until("new writes", 30, || writers.acked_since(cut) > 20);
+    machines.boot(&[old]);
+    assert_eq!(machines.cluster.wait_settled(60), new);
+    machines.assert_whole(writers);
+}
+
+/// Promises P2, P3 and P7.
+#[test]
+fn all_three_without_power_are_the_same_cluster_again() {
+    in_time(&SEEDS).iter().for_each(|seed| all_lose_power(*seed));
+}
+
+fn all_lose_power(seed: u64) {
+    eprintln!("seed {seed}");
+    let mut drawn = seed;
+    let mut within = |ms: u64| Duration::from_millis(random::next(&mut drawn) % ms);
+    let Some(mut machines) = Machines::plan(3) else { return };
+    (0..3).for_each(|k| machines.cluster.start(k));
+    std::thread::sleep(within(CREATION_MS));
+    machines.cut(&[0, 1, 2]);
+    machines.boot(&[0, 1, 2]);
+    machines.cluster.wait_settled(180);
+    let created = machines.identifier();
+    machines.cluster.make_table();
+    let writers = machines.cluster.writers();
+    for moment in in_time(&MOMENTS) {
+        let since = Instant::now();
+        wait_until("some writes", 30, || writers.acked_since(since) > 20);
+        let with_power = machines.come_to(*moment, &mut within);
+        machines.cut(&with_power);
+        machines.boot(&[0, 1, 2]);
+        machines.cluster.wait_settled(180);
+        assert_eq!(machines.identifier(), created, "{moment:?}");
+    }
+    machines.assert_whole(writers);
+}
+
+/// What a step has written is on the disk before the record of the next one: what was lost would be taken for what was
+/// never written, and half a cluster for a whole one.
+/// Promises P3 and P6.
+#[test]
+fn a_creation_goes_on_after_a_power_cut_at_any_record() {
+    in_time(&CREATION).iter().for_each(|(record, is_whole)| creation_is_cut(record, *is_whole));
+}
+
+fn creation_is_cut(record: &str, is_whole: bool) {
+    let Some(mut machines) = Machines::plan(1) else { return };
+    machines.cluster.start_with(0, &[("SURUS_CRASH_AT", record)]);
+    machines.await_end(&[0], record);
+    // Clients trust it by its file.
+    let certificate = machines.cluster.nodes[0].state().join("rest.pem");
+    let shown = fs::read(&certificate).expect("each node makes one");
+    machines.cut(&[0]);
+    machines.disks[0].restore_power().expect("no process uses it");
+    assert!(
+        fs::read(&certificate).is_ok_and(|kept| kept == shown),
+        "{record}: another certificate"
+    );
+    let written = identifier_on_disk(&machines.cluster.nodes[0]);
+    machines.cluster.start(0);
+    machines.cluster.wait_settled(60);
+    let created = machines.identifier();
+    assert!(created.is_some() && (!is_whole || created == written), "{record}: {written:?}");
+}
+
+/// The system identifier in this node's data; its PostgreSQL does not run.
+fn identifier_on_disk(node: &Node) -> Option<String> {
+    let mut command = Command::new(bin_dir()?.join("pg_controldata"));
+    let output = command.env("LC_ALL", "C").arg(node.data()).output().ok()?;
+    let control = controldata::parse(&String::from_utf8_lossy(&output.stdout));
+    control.ok().map(|control| control.system_identifier)
+}
+
+/// Promises P2 and P6.
+#[test]
+fn a_copy_goes_on_after_a_power_cut_at_any_record() {
+    let Some(mut machines) = Machines::settled() else { return };
+    let writers = machines.cluster.writers();
+    let leader = machines.cluster.leader();
+    let replica = machines.cluster.others(leader)[0];
+    for state in ["clearing", "copying", "verifying", "starting", "catching_up", "streaming"] {
+        let record = format!("replica_build:{state}");
+        machines.cluster.nodes[replica].kill();
+        machines.cluster.nodes[replica].wipe_data();
+        machines.cluster.start_with(replica, &[("SURUS_CRASH_AT", &record)]);
+        machines.await_end(&[replica], &record);
+        machines.cut(&[replica]);
+        machines.boot(&[replica]);
+        assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
+    }
+    machines.assert_whole(writers);
+}
+
+/// The leader loses its power, and all others while one of them is promoted.
+/// Promises P1, P2 and P6.
+#[test]
+fn a_promotion_goes_on_after_a_power_cut_at_any_record() {
+    let Some(mut machines) = Machines::settled() else { return };
+    let writers = machines.cluster.writers();
+    for state in ["arming", "promoting", "recording", "promoted"] {
+        let record = format!("promote:{state}");
+        let leader = machines.cluster.wait_settled(60);
+        let others = machines.cluster.others(leader);
+        for k in &others {
+            machines.cluster.nodes[*k].kill_daemon();
+            machines.cluster.start_with(*k, &[("SURUS_CRASH_AT", &record)]);
+            // The leader keeps a majority.
+            std::thread::sleep(Duration::from_secs(2));
+            assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
+        }
+        wait_until("a standby", 30, || synchronous(&machines.cluster, leader).len() == 1);
+        machines.cut(&[leader]);
+        machines.await_end(&others, &record);
+        machines.cut(&others);
+        machines.boot(&[0, 1, 2]);
+        machines.cluster.wait_settled(180);
+    }
+    machines.assert_whole(writers);
+}

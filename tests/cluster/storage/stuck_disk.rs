@@ -1,0 +1,50 @@
+//! The disk that holds the Raft log and the journal hangs: nothing written there comes back.
+use std::time::{Duration, Instant};
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::harness::state_disks::state_disks;
+use crate::stopwatch::Stopwatch;
+
+/// A machine that stands still for longer than this may cost a leader its lease, whatever its disks do.
+const STILL_MAX: Duration = Duration::from_secs(3);
+
+/// The lease is extended without a disk, so the writes go on; the log goes on without this node.
+#[test]
+fn a_stuck_disk_costs_no_write_and_the_log_goes_on() {
+    let spec = Spec::default();
+    let ttl = Duration::from_secs(spec.ttl_s.into());
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
+    let Some(disks) = state_disks(&cluster) else { return };
+    (0..3).for_each(|k| cluster.start(k));
+    cluster.wait_settled(60);
+    cluster.make_table();
+    let leader = cluster.leader();
+    let timeline = cluster.timeline(leader);
+    let other = cluster.others(leader)[0];
+    let writers = cluster.writers();
+    wait_until("some writes", 10, || writers.acked().len() > 50);
+
+    let (began, watch) = (Instant::now(), Stopwatch::start());
+    let frozen = disks[leader].freeze().expect("it can be frozen");
+    wait_until("a change that the majority wrote down", 30, || {
+        let answer = http::patch(&cluster.nodes[other].rest(), "/config", r#"{"loop_wait":2}"#);
+        answer.is_some_and(|(status, _)| status == 200)
+    });
+    eprintln!("the log goes on after {:?}", began.elapsed());
+    std::thread::sleep(2 * ttl);
+    let late = Instant::now();
+    wait_until("writes long after the disk hung", 10, || writers.acked_since(late) > 50);
+    drop(frozen);
+
+    let (now, still) = (cluster.wait_settled(60), watch.longest());
+    let has_led_on = (now, cluster.timeline(now)) == (leader, timeline);
+    assert!(has_led_on || still > STILL_MAX, "the lease needs no disk ({still:?} without a run)");
+    let seen = writers.stop();
+    assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
+    eprintln!("no acknowledged write for {:?}", seen.longest_gap());
+    cluster.wait_holds_everywhere(&seen.acked_before(began));
+    cluster.wait_same_rows();
+    drop(cluster);
+    drop(disks);
+}

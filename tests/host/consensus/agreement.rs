@@ -1,0 +1,206 @@
+//! Three nodes in one process found a cluster and agree. None has PostgreSQL, and none leads.
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use surus::host::config::load_file;
+use surus::host::consensus::Propose;
+use surus::host::consensus::key_rotation::Rekey;
+use surus::host::daemon::startup::build;
+use surus::host::node::NodeContext;
+use surus::host::node::api::reload::reload;
+use surus::host::node::health::monitor;
+use surus::host::operations::propose::propose;
+use surus::host::os::clock;
+use surus::host::peer::{Access, Hello, Key, Peers};
+use surus::pure::cluster::state::command::Command;
+use surus::pure::view::View;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::authority::{Authority, KINDS, Pair};
+use crate::consensus::peers::{Node, local, node_with};
+use crate::ports::free_ports;
+
+/// A busy machine takes its time.
+const LONG: Duration = Duration::from_secs(60);
+
+/// The file of a witness with these partners. One that has none accepts every peer.
+fn witness(dir: &Path, own: usize, raft: &[u16]) -> Value {
+    let (rest, state) = (free_ports(1)[0], dir.join(format!("n{own}")));
+    let partners = raft.iter().enumerate().filter(|(at, _)| *at != own);
+    let partners: Vec<String> = partners.map(|(_, port)| format!("127.0.0.1:{port}")).collect();
+    json!({
+        "scope": "agreement", "name": format!("n{own}"),
+        "restapi": {"listen": format!("127.0.0.1:{rest}")},
+        "raft": {
+            "data_dir": state, "self_addr": format!("127.0.0.1:{}", raft[own]), "partner_addrs": partners,
+            "insecure": partners.is_empty(),
+        },
+    })
+}
+
+async fn node(dir: &Path, own: usize, raft: &[u16]) -> Rc<NodeContext> {
+    node_by(&dir.join(format!("n{own}.yml")), &witness(dir, own, raft)).await
+}
+
+/// A node whose file lies there and has this content.
+async fn node_by(path: &Path, file: &Value) -> Rc<NodeContext> {
+    std::fs::write(path, file.to_string()).expect("written");
+    let built = build(load_file(path).expect("it is valid")).await.expect("it is built");
+    actix::spawn(monitor::keep_polling(built.context.clone(), built.words));
+    built.context
+}
+
+async fn until(what: &str, nodes: &[Rc<NodeContext>], holds: impl Fn(&View) -> bool) {
+    let waits = async {
+        while !nodes.iter().all(|node| holds(&node.view())) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(LONG, waits).await.unwrap_or_else(|_| panic!("not all have {what}"));
+}
+
+/// Proposes a change until it is agreed on: there are errors while the first arbiter is being
+/// elected.
+async fn agreed(node: Rc<NodeContext>, ttl_s: u64) {
+    loop {
+        let (reply, outcome) = oneshot::channel();
+        let command = Command::PatchConfig { patch: json!({"ttl": ttl_s}) };
+        node.consensus.do_send(Propose(command, reply));
+        if outcome.await.expect("an answer").is_ok() {
+            return;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[actix::test]
+async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let raft = free_ports(3);
+    let mut nodes = Vec::new();
+    for own in 0..3 {
+        nodes.push(node(dir.path(), own, &raft).await);
+    }
+    until("three members", &nodes, |view| view.cluster.members.len() == 3).await;
+    until("the facts of all", &nodes, |view| view.facts.len() == 3).await;
+    let twice = nodes.iter().flat_map(|node| [20, 30].map(|ttl_s| (node.clone(), ttl_s)));
+    let proposals: Vec<_> = twice.map(|(node, ttl_s)| actix::spawn(agreed(node, ttl_s))).collect();
+    for proposal in proposals {
+        let answered = timeout(LONG, proposal).await;
+        answered.expect("each is answered").expect("it ends well");
+    }
+    let applied = nodes[0].view().cluster.applied;
+    until("the log", &nodes, |view| view.cluster.applied >= applied).await;
+    let writes = |view: &View| {
+        view.raft.fsync_count > 3 && view.raft.fsync_max_us >= view.raft.fsync_last_us
+    };
+    until("counted writes", &nodes, writes).await;
+    let hears = |view: &View| clock::epoch_s().abs_diff(view.raft.quorum_at_epoch_s) <= 3;
+    until("a majority that answers", &nodes, hears).await;
+}
+
+/// A leader would go on as if the cluster knew what it has done.
+#[actix::test]
+async fn a_command_that_the_log_refuses_is_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = node(dir.path(), 0, &free_ports(1)).await;
+    let (system_identifier, config) = (String::from("7"), json!({}));
+    let of_no_lease = Command::Initialised { epoch: 9, system_identifier, config };
+    let answer = timeout(LONG, propose(&node, of_no_lease)).await.expect("it is answered");
+    assert!(answer.is_err());
+}
+
+/// A cluster that was just created, or restored for an hour, would be given up for a change of the arbiter.
+#[actix::test]
+async fn a_command_is_proposed_until_an_arbiter_takes_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = node(dir.path(), 0, &free_ports(2)).await;
+    let command = Command::PatchConfig { patch: json!({"ttl": 20}) };
+    let answer = timeout(Duration::from_millis(200), propose(&node, command)).await;
+    assert!(answer.is_err(), "{answer:?}");
+}
+
+/// A client that has its answer looks at once, and would find the configuration of before.
+#[actix::test]
+async fn a_change_is_shown_before_it_is_answered() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = node(dir.path(), 0, &free_ports(1)).await;
+    let applied = || node.view().cluster.applied;
+    for _ in 0..40 {
+        let before = applied();
+        timeout(LONG, agreed(node.clone(), 20)).await.expect("it is answered");
+        assert!(applied() > before, "it is not shown yet");
+    }
+}
+
+/// They would look for it where it was, and refuse it once they ask for a certificate.
+#[actix::test]
+async fn the_others_are_shown_what_a_reload_has_changed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let nodes = [node(dir.path(), 0, &free_ports(1)).await];
+    until("a member", &nodes, |view| !view.cluster.members.is_empty()).await;
+    let path = nodes[0].config().path.clone();
+    let text = std::fs::read_to_string(&path).expect("it is there");
+    let mut file: Value = serde_json::from_str(&text).expect("it was written so");
+    file["restapi"]["connect_address"] = "10.9.9.9:8008".into();
+    let authority = Authority::new(dir.path(), "ours");
+    let Pair { certfile, keyfile } = authority.sign("node", "URI:surus:agreement/n0", KINDS[0]);
+    file["raft"]["tls"] = json!({"certfile": certfile, "keyfile": keyfile});
+    std::fs::write(&path, file.to_string()).expect("written");
+    assert_eq!(reload(&nodes[0]).await, Ok(Vec::new()));
+    let is_told = |view: &View| {
+        let mut members = view.cluster.members.values();
+        members.any(|member| member.api_url.contains("10.9.9.9"))
+    };
+    until("the new address", &nodes, is_told).await;
+    until("a certificate", &nodes, |view| view.raft.certificate_ends_at.is_some()).await;
+}
+
+/// A node that knows the old one, which may be in other hands, would be let in until the next start.
+#[actix::test]
+async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (path, mut file) = (dir.path().join("n0.yml"), witness(dir.path(), 0, &free_ports(1)));
+    file["raft"]["password"] = "that of before".into();
+    let node = node_by(&path, &file).await;
+    file["raft"]["password"] = "another".into();
+    std::fs::write(&path, file.to_string()).expect("written");
+    assert_eq!(reload(&node).await, Ok(Vec::new()));
+
+    let (config, scope) = (node.config(), node.config().whole_scope());
+    let access = Access::Key(Key::stretch("another", &scope).expect("there is memory").into());
+    let spawned = Peers::spawn(&local(0), Hello::new(&scope, 8, "other", ""), access).await;
+    let (peers, events) = spawned.expect("it binds");
+    let mut other = Node { addr: local(peers.local_addr().port()), peers, events };
+    other.peers.set_keys(crate::consensus::keys::keys(&[9]));
+    other.peers.set_targets(vec![config.raft.self_addr.clone()]);
+    assert_eq!(other.expect_up().await.name, "n0");
+}
+
+/// A member that was away while the key changed would else refuse this node, and so would the others soon.
+#[actix::test]
+async fn a_node_with_another_key_still_proves_the_old_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let nodes = [node(dir.path(), 0, &free_ports(1)).await];
+    let is_named = |view: &View| view.cluster.members.values().any(|member| member.key.is_some());
+    until("a key", &nodes, is_named).await;
+    let known = nodes[0].view().cluster.known_keys();
+    let (reply, answer) = oneshot::channel();
+    nodes[0].consensus.do_send(Rekey(reply));
+    let new = answer.await.expect("an answer").expect("there is another key");
+    let names_it = |view: &View| view.cluster.members.values().any(|it| it.key == Some(new));
+    until("the new key", &nodes, names_it).await;
+
+    let config = nodes[0].config();
+    for (id, known) in [(8, known), (9, nodes[0].view().cluster.known_keys())] {
+        let hello = Hello::new(&config.whole_scope(), id, "other", "");
+        let mut other = node_with(hello, None, 0).await;
+        other.peers.set_keys(crate::consensus::keys::keys(&[9]));
+        other.peers.set_known_keys(known);
+        other.peers.set_targets(vec![config.raft.self_addr.clone()]);
+        assert_eq!(other.expect_up().await.name, "n0");
+    }
+}

@@ -1,0 +1,147 @@
+//! Nodes that ask each other for the certificates of an authority, beside their keys.
+use std::time::Duration;
+
+use surus::host::config::{check_host, load_file};
+use surus::host::peer::{PeerEvent, Pki};
+use surus::pure::config::load;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use super::keys::{keys, log, turned_away};
+use super::peers::{Node, hello, node_with};
+use super::tokens::{joiner, log_with, member, token};
+use crate::authority::{Authority, KINDS};
+
+/// Two authorities whose files lie in a directory.
+struct Place {
+    dir: TempDir,
+    ours: Authority,
+    foreign: Authority,
+}
+
+impl Place {
+    fn new() -> Place {
+        let dir = tempfile::tempdir().expect("a directory");
+        let ours = Authority::new(dir.path(), "ours");
+        let foreign = Authority::new(dir.path(), "foreign");
+        Place { dir, ours, foreign }
+    }
+
+    /// A certificate of `by` for this node, which asks the others for one of ours if it `asks`.
+    fn pki(&self, id: u64, by: &Authority, asks: bool) -> Pki {
+        self.pki_for(id, by, asks.then_some(&self.ours))
+    }
+
+    /// The same; it asks the others for one of the authority `asked`.
+    fn pki_for(&self, id: u64, by: &Authority, asked: Option<&Authority>) -> Pki {
+        let pair = by.sign("node", &format!("URI:surus:batman/node{id}"), KINDS[0]);
+        let cafile = asked.map(Authority::cafile).unwrap_or_default();
+        let [certfile, keyfile, cafile] =
+            [pair.certfile, pair.keyfile, cafile].map(|file| file.display().to_string());
+        let text = format!(
+            "scope: batman\nname: node{id}\nrestapi: {{listen: '127.0.0.1:8008'}}\nraft:\n  data_dir: '{}'\n  \
+             self_addr: 127.0.0.1:2380\n  \
+             tls: {{certfile: '{certfile}', keyfile: '{keyfile}', cafile: '{cafile}'}}\n",
+            self.dir.path().display()
+        );
+        let config = load("f".as_ref(), &text, &Default::default()).expect("a good file");
+        Pki::of(&config).expect("good files")
+    }
+}
+
+async fn node(id: u64, seed: u8, pki: Pki) -> Node {
+    let node = node_with(hello(id), None, 0).await;
+    node.peers.set_keys(keys(&[seed]));
+    node.peers.set_pki(pki);
+    node.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    node
+}
+
+async fn is_lost(node: &mut Node) -> bool {
+    let ended = node.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(()));
+    timeout(Duration::from_secs(1), ended).await.is_ok()
+}
+
+/// The key alone is not enough, and the certificate alone is not either, dialling or dialled.
+/// Spec: SEC-18.
+#[tokio::test]
+async fn a_member_needs_its_key_and_its_certificate() {
+    let place = Place::new();
+    let cases = [
+        (2, Pki::default(), "node2 shows no certificate, and raft.tls.cafile asks for one"),
+        (2, place.pki(2, &place.foreign, false), "no authority of raft.tls.cafile has signed it"),
+        (2, place.pki(3, &place.ours, false), "the certificate that node2 shows is not its own"),
+        (9, place.pki(2, &place.ours, false), "has the key"),
+    ];
+    let own = place.pki(1, &place.ours, true);
+    for (seed, pki, wanted) in cases {
+        for dials in [true, false] {
+            let mut member = node(1, 1, own.clone()).await;
+            let mut other = node(2, seed, pki.clone()).await;
+            let (from, to) = if dials { (&other, &member) } else { (&member, &other) };
+            from.peers.set_targets(vec![to.addr.clone()]);
+            for reason in [member.expect_refused().await, turned_away(&mut other).await] {
+                assert!(reason.contains(wanted), "{reason}");
+            }
+        }
+    }
+    let (mut member, mut other) =
+        (node(1, 1, own).await, node(2, 2, place.pki(2, &place.ours, true)).await);
+    member.peers.set_targets(vec![other.addr.clone()]);
+    other.peers.set_targets(vec![member.addr.clone()]);
+    member.expect_up().await;
+    other.expect_up().await;
+}
+
+/// A node that begins to ask for certificates ends connections without one at once; a renewed
+/// certificate ends none.
+/// Spec: SEC-18.
+#[tokio::test]
+async fn connections_that_stand_are_judged_by_other_authorities() {
+    let place = Place::new();
+    let mut member = node(1, 1, Pki::default()).await;
+    let other = node(2, 2, place.pki(2, &place.ours, false)).await;
+    member.peers.set_targets(vec![other.addr.clone()]);
+    member.expect_up().await;
+    member.peers.set_pki(place.pki(1, &place.ours, true));
+    // It had shown none.
+    member.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(())).await;
+    member.expect_up().await;
+    other.peers.set_pki(place.pki(2, &place.ours, false));
+    member.peers.set_pki(place.pki(1, &place.ours, true));
+    assert!(!is_lost(&mut member).await, "each has another certificate of the same authority");
+    // The keys of the last authority may be in other hands: what it has signed counts no more.
+    member.peers.set_pki(place.pki_for(1, &place.foreign, Some(&place.foreign)));
+    member.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(())).await;
+}
+
+/// Spec: SEC-12, SEC-18.
+#[tokio::test]
+async fn a_token_does_not_take_the_place_of_a_certificate() {
+    let place = Place::new();
+    let member = member(&log_with(|_| {})).await;
+    member.peers.set_pki(place.pki(1, &place.ours, true));
+    let mut joiner = joiner(Some(token(7))).await;
+    joiner.peers.set_targets(vec![member.addr.clone()]);
+    assert!(turned_away(&mut joiner).await.contains("node2 shows no certificate"));
+    joiner.peers.set_pki(place.pki(2, &place.ours, true));
+    joiner.expect_up().await;
+}
+
+/// Spec: SEC-18.
+#[test]
+fn a_file_that_cannot_be_used_is_told_with_its_line() {
+    let place = Place::new();
+    let pair = place.ours.sign("node", "URI:surus:batman/node1", KINDS[0]);
+    let (dir, file) = (place.dir.path().display(), place.dir.path().join("surus.yml"));
+    let text = format!(
+        "scope: batman\nname: node1\nrestapi: {{listen: '127.0.0.1:8008'}}\nraft:\n  data_dir: {dir}\n  \
+         self_addr: 127.0.0.1:2380\n  tls:\n    certfile: {}\n    keyfile: /absent\n",
+        pair.certfile.display()
+    );
+    std::fs::write(&file, text).expect("it can be written");
+    let faults = check_host(&load_file(&file).expect("a good file"));
+    let told: Vec<String> = faults.iter().map(ToString::to_string).collect();
+    let wanted = format!("{}:9: raft.tls.keyfile: /absent: ", file.display());
+    assert!(told.len() == 1 && told[0].starts_with(&wanted), "{told:?}");
+}

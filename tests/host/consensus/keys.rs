@@ -1,0 +1,208 @@
+//! Nodes know each other by their keys: another under the same id, a removed one, a new one.
+use std::time::Duration;
+
+use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
+use surus::host::storage::raft_log::PrivateKey;
+use surus::pure::cluster::membership::node_key::NodeKey;
+use surus::pure::cluster::state::{ClusterState, Member};
+use tokio::time::{sleep, timeout};
+
+use super::peers::{Node, hello, node_with};
+use crate::stopwatch::Stopwatch;
+
+pub fn keys(seeds: &[u8]) -> OwnKeys {
+    let seeds: Vec<PrivateKey> = seeds.iter().map(|seed| PrivateKey([*seed; 32])).collect();
+    OwnKeys::new(&seeds).expect("they are keys")
+}
+
+pub fn public(seed: u8) -> NodeKey {
+    keys(&[seed]).present().expect("one")
+}
+
+/// The state of a log with these members and their keys.
+pub fn log(members: &[(u64, u8)]) -> ClusterState {
+    let member = |id: u64, seed| Member {
+        name: format!("node{id}"),
+        key: Some(public(seed)),
+        ..Member::default()
+    };
+    let members = members.iter().map(|(id, seed)| (*id, member(*id, *seed))).collect();
+    ClusterState { members, ..ClusterState::default() }
+}
+
+async fn node(id: u64, seeds: &[u8]) -> Node {
+    let node = node_with(hello(id), None, 0).await;
+    node.peers.set_keys(keys(seeds));
+    node
+}
+
+pub async fn turned_away(node: &mut Node) -> String {
+    let reason = |event| match event {
+        PeerEvent::TurnedAway { reason, .. } => Some(reason.into()),
+        _ => None,
+    };
+    node.expect(reason).await
+}
+
+/// Whoever knows the password and not the key, dialling or dialled; and a version without keys.
+/// Spec: SEC-9, SEC-11.
+#[tokio::test]
+async fn another_key_under_a_members_id_is_refused_on_both_sides() {
+    let both = format!("has the key {}, not {}", public(2), public(9));
+    for (seeds, wanted) in [(&[9][..], &*both), (&[], "shows no key")] {
+        for dials in [true, false] {
+            let (mut member, mut forger) = (node(1, &[1]).await, node(2, seeds).await);
+            member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+            let (from, to) = if dials { (&forger, &member) } else { (&member, &forger) };
+            from.peers.set_targets(vec![to.addr.clone()]);
+            for reason in [member.expect_refused().await, turned_away(&mut forger).await] {
+                assert!(reason.contains(wanted), "{reason}");
+            }
+        }
+    }
+}
+
+/// A machine was copied with its `raft.data_dir`. One that only greets under the id ends no node.
+#[tokio::test]
+async fn a_node_with_our_id_is_a_copy_where_it_has_our_key() {
+    for (seed, is_copy) in [(1, true), (9, false)] {
+        let theirs = node_with(Hello { name: "copy".into(), ..hello(1) }, None, 0).await;
+        theirs.peers.set_keys(keys(&[seed]));
+        let mut ours = node(1, &[1]).await;
+        ours.peers.set_targets(vec![theirs.addr.clone()]);
+        let told = |event| match event {
+            PeerEvent::Copied { .. } => Some(true),
+            PeerEvent::Refused { .. } => Some(false),
+            _ => None,
+        };
+        assert_eq!(ours.expect(told).await, is_copy);
+    }
+}
+
+/// Dials `other` from a node whose log has the members 1 and 2; by the greeting of `other` the
+/// cluster `c` went on without that node. Returns the member that has proved this, if there is one.
+async fn left_behind_by(other: &Node) -> Option<u64> {
+    let mut ours = node_with(Hello { cluster_id: Some("c".into()), ..hello(1) }, None, 0).await;
+    ours.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    ours.peers.set_keys(keys(&[1]));
+    ours.peers.set_targets(vec![other.addr.clone()]);
+    let member = |event| match event {
+        PeerEvent::LeftBehind { member, .. } => Some(member),
+        _ => None,
+    };
+    ours.expect(member).await
+}
+
+/// The claim that the cluster went on without this node comes from a member with its key, or from a
+/// node that has the password alone.
+/// Spec: SEC-9.
+#[tokio::test]
+async fn left_behind_names_a_member_only_by_its_key() {
+    for (id, proved) in [(2, Some(2)), (3, None)] {
+        let theirs = Hello { cluster_id: Some("c+1.2".into()), cluster_epoch: 1, ..hello(id) };
+        let theirs = node_with(theirs, None, 0).await;
+        theirs.peers.set_keys(keys(&[id as u8]));
+        assert_eq!(left_behind_by(&theirs).await, proved);
+    }
+}
+
+/// A restored cluster has no key of a member, only that of the file with which it began, which a
+/// member has signed. The signature is of no use without that key.
+/// Spec: CON-14, SEC-9.
+#[tokio::test]
+async fn a_cluster_that_was_restored_is_believed_by_the_key_of_its_snapshot() {
+    for (signer, has_key, proved) in [(2, true, Some(2)), (9, true, None), (2, false, None)] {
+        let drawn = keys(&[signer]).draw_snapshot_key("c").expect("there is randomness");
+        let theirs = Hello {
+            cluster_id: Some("c+1000.7".into()),
+            cluster_epoch: 1000,
+            voucher: Some(drawn.voucher),
+            ..hello(7)
+        };
+        let theirs = node_with(theirs, None, 0).await;
+        let second = if has_key { drawn.secret } else { [8; 32] };
+        let both = OwnKeys::new(&[PrivateKey([7; 32]), PrivateKey(second)]).expect("keys");
+        theirs.peers.set_keys(both);
+        assert_eq!(left_behind_by(&theirs).await, proved);
+    }
+}
+
+/// Spec: SEC-16.
+#[tokio::test]
+async fn the_connections_of_a_removed_member_end_at_once() {
+    let (mut member, mut removed) = (node(1, &[1]).await, node(2, &[2]).await);
+    let mut state = log(&[(1, 1), (2, 2)]);
+    member.peers.set_known_keys(state.known_keys());
+    member.peers.set_targets(vec![removed.addr.clone()]);
+    removed.peers.set_targets(vec![member.addr.clone()]);
+    member.expect_up().await;
+    removed.expect_up().await;
+    state.forget_member(2);
+    let watch = Stopwatch::start();
+    member.peers.set_known_keys(state.known_keys());
+    for node in [&mut member, &mut removed] {
+        node.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
+    }
+    let took = watch.elapsed();
+    assert!(took < Duration::from_secs(5), "{took:?}");
+    let told = turned_away(&mut removed).await;
+    assert!(told.contains("node2 (0000000000000002) was removed from the cluster"), "{told}");
+}
+
+/// Those that know the new key, those that still know the old one: nobody loses the connection.
+/// Spec: SEC-15.
+#[tokio::test]
+async fn a_key_changes_while_its_connections_stand() {
+    let (mut member, mut changing) = (node(1, &[1]).await, node(2, &[2]).await);
+    member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    member.peers.set_targets(vec![changing.addr.clone()]);
+    changing.peers.set_targets(vec![member.addr.clone()]);
+    member.expect_up().await;
+    changing.expect_up().await;
+    changing.peers.set_keys(keys(&[3, 2]));
+    sleep(Duration::from_millis(300)).await;
+    member.peers.set_known_keys(log(&[(1, 1), (2, 3)]).known_keys());
+    let ended = member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(()));
+    assert!(timeout(Duration::from_secs(1), ended).await.is_err(), "a connection ended");
+    assert!(changing.peers.send(&member.addr, Frame::Raft(vec![1])));
+    assert_eq!(member.expect_frame().await, (2, Frame::Raft(vec![1])));
+
+    let mut was_away = node(4, &[4]).await;
+    was_away.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    was_away.peers.set_targets(vec![changing.addr.clone()]);
+    was_away.expect_up().await;
+    let mut old = node(2, &[2]).await;
+    old.peers.set_targets(vec![member.addr.clone()]);
+    assert!(turned_away(&mut old).await.contains("has the key"), "the old key counts no more");
+}
+
+/// Each greeting counts as the first one does.
+#[tokio::test]
+async fn another_key_on_a_connection_that_stands_ends_it() {
+    let (mut member, other) = (node(1, &[1]).await, node(2, &[2]).await);
+    member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    member.peers.set_targets(vec![other.addr.clone()]);
+    member.expect_up().await;
+    other.peers.set_keys(keys(&[9]));
+    member.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
+}
+
+/// Spec: SEC-11, SEC-44.
+#[tokio::test]
+async fn a_crowd_with_other_keys_does_not_shut_out_a_member() {
+    let member = node(1, &[1]).await;
+    member.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
+    let mut crowd = Vec::new();
+    for seed in 10..20 {
+        let forger = node(2, &[seed]).await;
+        forger.peers.set_targets(vec![member.addr.clone()]);
+        crowd.push(forger);
+    }
+    sleep(Duration::from_millis(500)).await;
+    let mut real = node(2, &[2]).await;
+    let watch = Stopwatch::start();
+    real.peers.set_targets(vec![member.addr.clone()]);
+    real.expect_up().await;
+    let took = watch.elapsed();
+    assert!(took < Duration::from_secs(3), "{took:?}");
+}

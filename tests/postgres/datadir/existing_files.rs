@@ -1,0 +1,144 @@
+//! What a server finds in its place: files of a distribution, settings of ALTER SYSTEM, the environment,
+//! applications that take every connection, a log without an end.
+use std::io::Write;
+
+use surus::host::postgres::client::session::Session;
+use surus::host::postgres::conf::files::{ConfFiles, Signal};
+use surus::host::postgres::postmaster::start::Ready;
+use surus::pure::operation::StopMode;
+
+use crate::harness::*;
+use crate::provision::rewind::replace_pg_rewind;
+
+/// Debian's postgresql.conf names the cluster that its package made. With it as the base of ours,
+/// that cluster was started and guarded in place of the configured one.
+#[tokio::test]
+async fn the_data_is_the_configured_one_whatever_files_name() {
+    let Some(mut place) = Place::new() else { return };
+    let other = place.server("other");
+    other.initdb(&[no_sync()], "boss", other.connection.password.as_ref()).await.expect("initdb");
+    let mut server = place.server("one");
+    let etc = server.state_dir.join("etc");
+    std::fs::create_dir(&etc).expect("mkdir");
+    let distributions = etc.join("postgresql.conf");
+    let names = format!("data_directory = '{}'\n", other.data_dir.display());
+    std::fs::write(&distributions, names).expect("written");
+    [&etc, &distributions].into_iter().for_each(|path| own(&server, path));
+    server.config_dir = Some(etc);
+    server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
+    server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
+    let session = session(&server).await;
+    let named = session.value("SHOW data_directory").await.expect("an answer");
+    assert_eq!(named.as_deref(), server.data_dir.to_str());
+    server.reload().await.expect("reload");
+    let pending = "SELECT count(*) FROM pg_settings WHERE pending_restart";
+    assert_eq!(session.value(pending).await.expect("an answer").as_deref(), Some("0"));
+    // Others read the file without our arguments: pg_rewind, an operator's `postgres --single`.
+    let conf = server.config_dir().join("postgresql.conf");
+    let asked = std::process::Command::new(server.bin_dir.join("postgres"))
+        .args(["-C", "data_directory", "-D"])
+        .arg(&server.data_dir)
+        .arg(format!("--config_file={}", conf.display()))
+        .output();
+    let told = String::from_utf8_lossy(&asked.expect("it runs").stdout).trim().to_owned();
+    // PostgreSQL does not run as root, not even for this.
+    assert!(told.is_empty() || Some(told.as_str()) == server.data_dir.to_str(), "{told}");
+}
+
+/// Under a service manager LANG is what the machine has: a cluster without it sorts by bytes and takes
+/// any bytes for text, for ever.
+#[tokio::test]
+async fn a_new_cluster_has_the_locale_of_the_environment() {
+    let Some(mut place) = Place::new() else { return };
+    // SAFETY: nextest gives each test a process of its own, and this one has no other thread yet.
+    unsafe {
+        std::env::remove_var("LC_ALL");
+        std::env::set_var("LANG", "C.UTF-8");
+    }
+    let server = place.primary("one").await;
+    let session = session(&server).await;
+    let locale = "SELECT datctype || ' ' || pg_encoding_to_char(encoding) FROM pg_database \
+                  WHERE datname = 'postgres'";
+    let found = session.value(locale).await.expect("an answer");
+    assert_eq!(found.as_deref(), Some("C.UTF-8 UTF8"));
+}
+
+/// Commits went on without a standby in synchronous mode, and nothing said so.
+#[tokio::test]
+async fn alter_system_does_not_win_over_the_synchronous_set() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.primary("one").await;
+    let session = session(&server).await;
+    session.run("ALTER SYSTEM SET synchronous_standby_names = ''").await.expect("set");
+    session.run("ALTER SYSTEM SET maintenance_work_mem = '7MB'").await.expect("set");
+    let mut wanted = files(&server, None);
+    wanted.postgresql_conf.get_or_insert_default().push_str("synchronous_standby_names = 'n2'\n");
+    server.reload_with(&ConfFiles { owns_sync_names: true, ..wanted }).await.expect("reload");
+    server.await_setting("synchronous_standby_names", "n2", LONG).await.expect("in force");
+    server
+        .await_setting("maintenance_work_mem", "7MB", LONG)
+        .await
+        .expect("the operator's others stay");
+}
+
+/// Applications that log in as the superuser leave no connection for us: a promotion that was done
+/// counted as failed after two minutes, and the new leader was taken down.
+#[tokio::test]
+async fn a_promotion_is_seen_without_a_free_connection() {
+    let Some(mut place) = Place::new() else { return };
+    let few = |files: ConfFiles| {
+        let conf = files.postgresql_conf.expect("a text");
+        let few = "max_connections = 6\nmax_wal_senders = 4\nsuperuser_reserved_connections = 1\n";
+        ConfFiles { postgresql_conf: Some(conf + few), ..files }
+    };
+    let primary = place.server("one");
+    let password = primary.connection.password.as_ref();
+    primary.initdb(&[no_sync()], "boss", password).await.expect("initdb");
+    primary.start(&few(files(&primary, None)), LONG, Ready::ReadWrite).await.expect("start");
+    primary.create_roles(&roles()).await.expect("roles");
+    let replica = place.server("two");
+    let from = remote(&primary, "replicator");
+    replica.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
+    let standby = ConfFiles { signal: Signal::Standby, ..few(files(&replica, Some(&primary))) };
+    replica.start(&standby, LONG, Ready::Accepting).await.expect("start");
+    let mut taken = Vec::new();
+    while let Ok(session) = Session::open_patient(&replica.connection, "an application").await {
+        taken.push(session);
+    }
+    assert!(taken.len() >= 5, "{}", taken.len());
+    let (timeline, _) = replica.promote(LONG / 4).await.expect("it is done");
+    assert_eq!(timeline, 2);
+    replica.skip_timelines(2).await.expect("it is on the one that was set aside");
+    taken[0].run("CREATE TABLE public.t (i int)").await.expect("it accepts writes");
+}
+
+/// Without a logging collector PostgreSQL writes here for years, on the disk of the Raft log.
+#[tokio::test]
+async fn a_long_log_of_a_running_server_is_put_away() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.primary("one").await;
+    server.shorten_log().expect("nothing to do");
+    let log = server.log_path();
+    let older = log.with_extension("log.1");
+    assert!(!older.exists());
+    let mut file = std::fs::OpenOptions::new().append(true).open(&log).expect("it is there");
+    file.write_all(&vec![b'x'; 17 << 20]).expect("written");
+    server.shorten_log().expect("put away");
+    assert_eq!(older.metadata().expect("kept").len(), 16 << 20, "its end");
+    let session = session(&server).await;
+    session.run("SELECT 'after it'::int").await.expect_err("an error is logged");
+    let text = std::fs::read_to_string(&log).expect("text, without a hole");
+    assert!(text.len() < 10_000 && text.contains("after it"), "{} bytes", text.len());
+}
+
+/// The old primary would have come back after hours: pg_rewind asks the archive for WAL that is gone here.
+#[tokio::test]
+async fn a_rewind_does_not_wait_for_a_hanging_archive() {
+    let Some(mut place) = Place::new() else { return };
+    let mut server = place.primary("one").await;
+    server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    replace_pg_rewind(&mut server, "sh -c 'sleep 300; true'");
+    let why = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
+    assert!(why.expect_err("given up").says("restore_command does not end"));
+    assert_eq!(server.unfinished().expect("a look"), None, "nothing was changed");
+}

@@ -1,0 +1,113 @@
+//! A disk that is too full for a copy or a rewind.
+use std::fs;
+use std::path::Path;
+
+use surus::host::node::provision::free_space;
+use surus::host::postgres::Server;
+use surus::host::postgres::datadir::free_space::size_of;
+use surus::host::postgres::wal::archive_pending::Originals;
+use surus::host::postgres::wal::prune::wal_of;
+use surus::pure::flow::node::State;
+use surus::pure::operation::Operation;
+
+use crate::contract::Site;
+use crate::datadir::contents::Mount;
+use crate::harness::*;
+use crate::operations::Real;
+
+const MB: u64 = 1024 * 1024;
+
+fn fill(dir: &Path, mb: u64) {
+    fs::create_dir_all(dir).expect("mkdir");
+    fs::write(dir.join("file"), vec![1; (mb * MB) as usize]).expect("written");
+}
+
+/// It says what may go, and goes on when that is gone; what is replaced counts as room.
+#[tokio::test]
+async fn a_repair_waits_for_room() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.server("one");
+    let disk = server.data_dir.with_file_name("disk");
+    let Some(_mount) = Mount::tmpfs_of(&disk, "200m") else { return };
+    let server = Server { data_dir: disk.join("data"), ..server };
+    server.has_room(None, false).await.expect("an empty disk, and no directory yet");
+    server.has_room(Some(100 * MB), false).await.expect("as large as that");
+    let refused = server.has_room(Some(150 * MB), false).await.expect_err("larger");
+    assert!(refused.says("nothing was set aside"), "{refused}");
+
+    fill(&server.data_dir, 30);
+    let (aside, others) = (disk.join("data.diverged.2"), disk.join("data.old"));
+    fill(&aside, 110);
+    fill(&others, 1);
+    let refused = server.has_room(None, false).await.expect_err("59 MB are free");
+    assert!(refused.says(&format!("{} (110 MB)", aside.display())), "{refused}");
+    assert!(!refused.says("data.old"), "not ours to offer: {refused}");
+    server.has_room(None, true).await.expect("with the 30 MB that are replaced");
+    fs::remove_dir_all(&aside).expect("removed");
+    server.has_room(None, false).await.expect("there is room again");
+}
+
+/// The archive was away for days: what waits for it does not fit on the disk a second time.
+#[tokio::test]
+async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.server("one");
+    let disk = server.data_dir.with_file_name("disk");
+    let Some(_mount) = Mount::tmpfs_of(&disk, "100m") else { return };
+    own(&server, &disk);
+    let server = Server { data_dir: disk.join("data"), run_as: None, ..server };
+    let (wal, name) = (server.data_dir.join("pg_wal"), String::from("000000010000000000000001"));
+    fs::create_dir_all(wal.join("archive_status")).expect("mkdir");
+    fs::write(wal.join(&name), vec![1; (30 * MB) as usize]).expect("written");
+    let ready = wal.join(format!("archive_status/{name}.ready"));
+    fs::write(&ready, "").expect("written");
+    let files = [name.clone()];
+    let refused = server.keep_unarchived(&files, Originals::Stay).await.expect_err("70 MB left");
+    assert!(refused.says("room for 70 MB, and 94 MB are needed"), "{refused}");
+    assert!(ready.exists() && !server.unarchived_dir().exists());
+    let kept = server.keep_unarchived(&files, Originals::Go).await.expect("moved");
+    assert_eq!(fs::metadata(kept.join(&name)).expect("there").len(), 30 * MB);
+    assert!(!wal.join(&name).exists() && !ready.exists());
+    assert_eq!(server.unfinished(), Ok(Some("clear".into())));
+}
+
+#[tokio::test]
+async fn a_source_says_how_large_it_is() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.primary("one").await;
+    let bytes = size_of(&server.connection).await.expect("it answers");
+    assert!((MB..1024 * MB).contains(&bytes), "{bytes}");
+    let wal = wal_of(&server.connection).await;
+    assert!((16 * MB..1024 * MB).contains(&wal), "{wal}");
+}
+
+/// Data that is moved aside keeps its room; data that is removed for the copy does not. 64 MB have
+/// to stay free.
+#[actix::test]
+async fn a_node_looks_for_room_before_it_repairs_its_data() {
+    let Some(mut place) = Place::new() else { return };
+    let mut site = Real::new(place.dir.path(), "  use_pg_rewind: true\n").await;
+    let server = place.server("one");
+    let disk = server.data_dir.with_file_name("disk");
+    let Some(_mount) = Mount::tmpfs_of(&disk, "100m") else { return };
+    let server = Server { data_dir: disk.join("data"), run_as: None, ..server };
+    fill(&server.data_dir, 50);
+    let copy = async || free_space::for_copy(&site.0, &server, None).await.is_ok();
+    assert!(copy().await);
+    for kept in ["rewind", "bootstrap restored 0123abcd backup"] {
+        server.mark_unfinished(kept).expect("marked");
+        assert!(!copy().await, "{kept}");
+        server.mark_finished().expect("unmarked");
+    }
+    assert!(free_space::beside(&site.0, &server).await.is_err());
+    let rewind = async || free_space::for_rewind(&site.0, &server).await.is_ok();
+    assert!(rewind().await, "none is due");
+    site.0.seen.borrow_mut().node_state = Some(State::Rejoining);
+    assert!(!rewind().await);
+
+    // Moved aside without room for the next copy, they would be missed until a person has made some.
+    *site.0.server.borrow_mut() = Some(server.clone());
+    let aside = Operation::MoveDataDirectoryAside { suffix: "diverged".into() };
+    let refused = site.execute(aside).await.expect_err("a copy does not fit beside them");
+    assert!(refused.says("MB are needed") && server.data_dir.join("file").exists(), "{refused}");
+}

@@ -1,0 +1,222 @@
+//! A cluster that is moved aside stays whole, whichever call of the move fails or is the last.
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use surus::host::postgres::Server;
+use surus::pure::cluster::facts::DataDirectory;
+
+use crate::failing_disk::{EVERY, FailingDisk, How};
+use crate::harness::*;
+
+const HOME: &str = "SURUS_MOVED_ASIDE";
+const FINISHED: &str = "SURUS_FINISHED";
+const BEGUN: &str = "SURUS_BEGUN";
+const HOW: &str = "SURUS_MOVED_HOW";
+
+/// Not a test by itself: the process that moves, and ends on the way.
+#[tokio::test]
+async fn mover() {
+    let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
+    let mut place = Place::new().expect("PostgreSQL is there");
+    at(&place.server("one"), &home).move_aside("failed").await.ok();
+}
+
+/// Not a test by itself: the process that moves again and again, and goes on after each call that is refused to it.
+#[tokio::test]
+async fn survivor() {
+    let Ok(told) = std::env::var(HOW) else { return };
+    let how = EVERY.into_iter().find(|how| format!("{how:?}") == told).expect("it is one of them");
+    let home = PathBuf::from(std::env::var_os(HOME).expect("it is told"));
+    let mut place = Place::new().expect("PostgreSQL is there");
+    refuse_each(&FailingDisk::present(), &at(&place.server("one"), &home), how).await;
+}
+
+/// This test binary, for one of the tests that are none by themselves.
+fn again(test: &str, home: &Path, disk: &FailingDisk) -> Command {
+    let mut process = Command::new(std::env::current_exe().expect("a test has a file"));
+    let test = format!("aside::{test}");
+    process.args([test.as_str(), "--exact", "--nocapture"]).stdout(Stdio::null());
+    process.env(HOME, home).envs(disk.variables(home));
+    process
+}
+
+fn at(server: &Server, home: &Path) -> Server {
+    Server { data_dir: home.join("data"), state_dir: home.to_owned(), ..server.clone() }
+}
+
+/// Not a test by itself: the process that removes a mark.
+#[test]
+fn finisher() {
+    let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
+    let mut place = Place::new().expect("PostgreSQL is there");
+    at(&place.server("one"), &home).mark_finished().expect("removed");
+}
+
+/// A power cut brought the mark back, and good data counted as half a copy.
+#[test]
+fn the_end_of_a_work_is_on_the_disk() {
+    let Some(mut place) = Place::new() else { return };
+    let disk = FailingDisk::make(place.dir.path());
+    let server = place.server("one");
+    server.mark_unfinished("bootstrap").expect("marked");
+    disk.refuse(0, How::Fails);
+    let finisher = Command::new(std::env::current_exe().expect("a test has a file"))
+        .args(["aside::finisher", "--exact"])
+        .env(FINISHED, &server.state_dir)
+        .envs(disk.variables(&server.state_dir))
+        .stdout(Stdio::null())
+        .status();
+    assert!(finisher.expect("it ends").success());
+    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(disk.seen(), 3, "two places of a mark, and a flush behind the one that was there");
+}
+
+/// Not a test by itself: the process that sets a mark.
+#[test]
+fn beginner() {
+    let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
+    let mut place = Place::new().expect("PostgreSQL is there");
+    at(&place.server("one"), &home).mark_unfinished("rewind").expect("marked");
+}
+
+/// A power cut took the mark away, and data that were rewound half way counted as good.
+#[test]
+fn the_begin_of_a_work_is_on_the_disk() {
+    let Some(mut place) = Place::new() else { return };
+    let disk = FailingDisk::make(place.dir.path());
+    let server = place.server("one");
+    disk.refuse(0, How::Fails);
+    let beginner = Command::new(std::env::current_exe().expect("a test has a file"))
+        .args(["aside::beginner", "--exact"])
+        .env(BEGUN, &server.state_dir)
+        .envs(disk.variables(&server.state_dir))
+        .stdout(Stdio::null())
+        .status();
+    assert!(beginner.expect("it ends").success());
+    assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+    // An older draft is removed; the new one is made, written, closed to others and flushed; it gets its name, and that
+    // is flushed.
+    assert_eq!(disk.seen(), 7);
+}
+
+/// The files of a cluster, those behind its links among them.
+fn listing(dir: &Path) -> BTreeSet<PathBuf> {
+    fn add(dir: &Path, below: &Path, found: &mut BTreeSet<PathBuf>) {
+        for entry in fs::read_dir(dir).expect("it can be read").flatten() {
+            let (path, name) = (entry.path(), below.join(entry.file_name()));
+            if path.is_dir() {
+                add(&path, &name, found);
+            }
+            found.insert(name);
+        }
+    }
+    let mut found = BTreeSet::new();
+    add(dir, Path::new(""), &mut found);
+    found
+}
+
+/// A cluster with WAL and a tablespace outside, of files as small as can be.
+async fn make_cluster(server: &Server) {
+    let waldir = format!("--waldir={}", server.state_dir.join("wal").display());
+    server.initdb(&[waldir, no_sync()], "boss", None).await.expect("initdb");
+    let catalog = server.control().await.expect("control").catalog_version;
+    let major = fs::read_to_string(server.data_dir.join("PG_VERSION")).expect("it is there");
+    let space = server.state_dir.join("space");
+    let own_space = space.join(format!("PG_{}_{catalog}", major.trim()));
+    fs::create_dir_all(own_space.join("5")).expect("mkdir");
+    fs::write(own_space.join("5/16385"), "rows").expect("it can be written");
+    std::os::unix::fs::symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
+    for entry in fs::read_dir(server.data_dir.join("base")).expect("it can be read").flatten() {
+        fs::remove_dir_all(entry.path()).expect("it can be removed");
+    }
+    for entry in fs::read_dir(server.state_dir.join("wal")).expect("it can be read").flatten() {
+        if entry.path().is_file() {
+            fs::write(entry.path(), "wal").expect("it can be written");
+        }
+    }
+    let mut chown = Command::new("chown");
+    let owner = server.run_as.as_ref().map(|account| format!("{}:", account.name));
+    let Some(owner) = owner else { return };
+    assert!(chown.args(["-hR", &owner]).arg(&server.state_dir).status().expect("chown").success());
+}
+
+/// Spec: X-2.
+#[tokio::test]
+async fn a_move_aside_that_is_interrupted_is_finished() {
+    let Some(mut place) = Place::new() else { return };
+    let disk = FailingDisk::make(place.dir.path());
+    let server = place.server("one");
+    make_cluster(&server).await;
+    let home = server.state_dir.clone();
+    fs::rename(&home, kept(&home)).expect("renamed");
+    for how in EVERY {
+        disk.refuse(0, how);
+        if matches!(how, How::Ends) {
+            refuse_each(&disk, &server, how).await;
+            continue;
+        }
+        // The start of a process takes longer than the move.
+        let ended = again("survivor", &home, &disk).env(HOW, format!("{how:?}")).status();
+        assert!(ended.expect("it starts").success(), "{how:?}: the reason stands above");
+    }
+}
+
+/// The cluster that is moved is a copy of what lies here.
+fn kept(home: &Path) -> PathBuf {
+    home.with_file_name("kept")
+}
+
+fn copy(home: &Path) {
+    fs::remove_dir_all(home).ok();
+    let copied = Command::new("cp").arg("-a").arg(kept(home)).arg(home).status();
+    assert!(copied.expect("cp").success());
+}
+
+/// Refuses one call of the move after the other.
+async fn refuse_each(disk: &FailingDisk, server: &Server, how: How) {
+    copy(&server.state_dir);
+    let whole = listing(&server.data_dir);
+    assert!(whole.len() > 30 && whole.contains(Path::new("pg_tblspc/16384")), "{whole:?}");
+    let mut calls = 0;
+    while one_is_refused(disk, server, calls + 1, how, &whole).await {
+        calls += 1;
+    }
+    assert!(calls > 10, "{how:?}: only {calls} calls");
+}
+
+async fn one_is_refused(
+    disk: &FailingDisk,
+    server: &Server,
+    call: i64,
+    how: How,
+    whole: &BTreeSet<PathBuf>,
+) -> bool {
+    let home = &server.state_dir;
+    copy(home);
+    disk.refuse(call, how);
+    if matches!(how, How::Ends) {
+        again("mover", home, disk).stderr(Stdio::null()).status().expect("it ends");
+    } else {
+        let mover = Server { held: Default::default(), ..server.clone() };
+        mover.move_aside("failed").await.ok();
+    }
+    let calls = disk.seen();
+    disk.refuse(0, how);
+    let data = async || server.inspect().await.expect("a look").data;
+    if data().await != DataDirectory::Empty {
+        server.move_aside("failed").await.expect("the next attempt ends it");
+    }
+    assert_eq!(data().await, DataDirectory::Empty);
+    let aside: Vec<PathBuf> = fs::read_dir(home)
+        .expect("it can be read")
+        .map(|entry| entry.expect("it can be read").path())
+        .filter(|path| path.join("PG_VERSION").exists())
+        .collect();
+    assert_eq!(aside, [home.join("data.failed")], "{how:?} {call}");
+    let found = listing(&aside[0]);
+    let differs: Vec<_> = found.symmetric_difference(whole).collect();
+    assert!(differs.is_empty(), "{how:?} {call}: {differs:?}");
+    calls >= call
+}

@@ -1,0 +1,90 @@
+//! What an operator's program has restored, and WAL that the archive did not take, after a power cut.
+use std::fs;
+
+use surus::host::postgres::datadir::bootstrap_marker::Phase;
+use surus::host::postgres::wal::archive_pending::Originals;
+use surus::pure::config::CustomMethod;
+
+use crate::disk::{disk_with_power, large_disk_with_power};
+use crate::harness::*;
+use crate::provision::rewind::replace_pg_rewind;
+
+/// The program flushes nothing, and a restore that counts as done is not made again.
+#[tokio::test]
+async fn a_finished_restore_outlives_a_power_cut() {
+    let Some(mut place) = Place::new() else { return };
+    let Some(disk) = disk_with_power(place.dir.path()) else { return };
+    let mut server = place.server("one");
+    own(&server, &disk.mount);
+    server.data_dir = disk.mount.join("data");
+    let dir = server.data_dir.display();
+    let command = format!("sh -c 'mkdir {dir} && echo 15 > {dir}/PG_VERSION'");
+    let method = CustomMethod { command, ..CustomMethod::default() };
+    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
+    disk.cut_power().expect("it has power");
+    disk.restore_power().expect("no process uses it");
+    let marker = server.bootstrap_marker().expect("it reads");
+    assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
+    let version = std::fs::read_to_string(server.data_dir.join("PG_VERSION"));
+    assert_eq!(version.expect("it is there"), "15\n");
+}
+
+/// Its WAL may have a disk of its own, which no flush of the data directory reaches.
+#[tokio::test]
+async fn wal_of_a_finished_restore_outlives_a_power_cut() {
+    let Some(mut place) = Place::new() else { return };
+    let Some(disk) = disk_with_power(place.dir.path()) else { return };
+    let server = place.server("one");
+    own(&server, &disk.mount);
+    let (dir, wal) = (server.data_dir.display(), disk.mount.join("wal"));
+    let at = wal.display();
+    let command = format!("sh -c 'mkdir {dir} {at} && ln -s {at} {dir}/pg_wal && echo 1 > {at}/1'");
+    let method = CustomMethod { command, ..CustomMethod::default() };
+    server.custom_bootstrap(&method, "demo").await.expect("it ends well");
+    disk.cut_power().expect("it has power");
+    disk.restore_power().expect("no process uses it");
+    assert_eq!(fs::read_to_string(wal.join("1")).expect("it is there"), "1\n");
+}
+
+/// pg_rewind flushes nothing, and the mark of a rewind that is under way is gone for good.
+#[tokio::test]
+async fn rewound_data_outlive_a_power_cut() {
+    let Some(mut place) = Place::new() else { return };
+    let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
+    let mut server = place.server("one");
+    own(&server, &disk.mount);
+    server.data_dir = disk.mount.join("data");
+    server.initdb(&[], "boss", server.connection.password.as_ref()).await.expect("initdb");
+    replace_pg_rewind(
+        &mut server,
+        "echo 'pg_rewind: need to copy 5 MB' >&2\necho new > \"${1#*=}/copied\"",
+    );
+    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect("it ends well");
+    disk.cut_power().expect("it has power");
+    disk.restore_power().expect("no process uses it");
+    assert_eq!(server.unfinished(), Ok(None));
+    let copied = fs::read_to_string(server.data_dir.join("copied"));
+    assert_eq!(copied.expect("it is there"), "new\n");
+}
+
+/// PostgreSQL removes its own file as soon as that is noted as archived.
+#[tokio::test]
+async fn wal_that_is_kept_outlives_a_power_cut() {
+    let Some(mut place) = Place::new() else { return };
+    let Some(disk) = large_disk_with_power(place.dir.path(), 256) else { return };
+    let mut server = place.server("one");
+    server.data_dir = disk.mount.join("data");
+    let (name, wal) = (String::from("000000010000000000000001"), server.data_dir.join("pg_wal"));
+    let status = wal.join("archive_status");
+    let files = [wal.join(&name), status.join(format!("{name}.ready"))];
+    fs::create_dir_all(&status).expect("mkdir");
+    files.iter().for_each(|file| fs::write(file, "the only copy").expect("written"));
+    let dirs = [&disk.mount, &server.data_dir, &wal, &status];
+    dirs.into_iter().chain(&files).for_each(|path| own(&server, path));
+    let names = std::slice::from_ref(&name);
+    server.keep_unarchived(names, Originals::Stay).await.expect("kept");
+    disk.cut_power().expect("it has power");
+    disk.restore_power().expect("no process uses it");
+    let kept = fs::read_to_string(server.unarchived_dir().join(&name));
+    assert_eq!(kept.expect("it is there"), "the only copy");
+}

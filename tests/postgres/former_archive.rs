@@ -1,0 +1,121 @@
+//! A standby cluster that is promoted, and what only the other site's archive has.
+use std::process::Command as Program;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use surus::host::node::config_files;
+use surus::host::operations::execute;
+use surus::pure::cluster::state::command::Command;
+use surus::pure::flow::node::Node;
+use surus::pure::machine::Machine;
+use surus::pure::operation::{Operation, StopMode};
+
+use crate::contract::Site;
+use crate::harness::{LONG, Place, sql};
+use crate::operations::Real;
+use crate::slow_start::{created, must, primary, standby, stop};
+
+async fn agreed(site: &mut Real, command: Command) {
+    must(site, Operation::Propose { command }).await;
+    let dynamic = site.0.view().cluster.dynamic();
+    site.0.dynamic.send_replace(Arc::new(dynamic));
+}
+
+/// A standby cluster whose table `t`, of 9000 rows, is in the archive alone. Files there that are called `slow`
+/// and `half` say how others come out of it.
+async fn standby_cluster(place: &Place) -> Real {
+    let dir = place.dir.path().to_owned();
+    let archive = place.archive();
+    let at = archive.display();
+    let more = format!("  parameters: {{archive_mode: 'on', archive_command: 'cp %p {at}/%f'}}\n");
+    let mut site = created(&dir, &more).await;
+    let server = site.0.server().expect("it has one");
+    must(&mut site, stop(StopMode::Fast)).await;
+    let shell = |script: &str| {
+        let done = Program::new("sh").args(["-ec", script]).current_dir(&dir).status();
+        assert!(done.expect("sh").success(), "{script}");
+    };
+    shell("cp -a data copy");
+    let start = primary(&site);
+    must(&mut site, start).await;
+    sql(&server, "CREATE TABLE public.t (x text)").await;
+    // Each more than what PostgreSQL reads ahead of a replay that waits.
+    let bulk = "INSERT INTO public.t SELECT repeat('x', 1000) FROM generate_series(1, 3000)";
+    for _ in 0..3 {
+        sql(&server, bulk).await;
+        sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
+    }
+    must(&mut site, stop(StopMode::Fast)).await;
+    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    shell("find data -mindepth 1 -delete; cp -a copy/. data/");
+
+    let system_identifier = server.control().await.expect("its control file").system_identifier;
+    let restore = format!(
+        "if test -e {at}/slow; then sleep 2; fi; \
+         if test -e {at}/half; then head -c 4096 {at}/%f > %p; else cp {at}/%f %p; fi"
+    );
+    let section = json!({"restore_command": restore, "recovery_min_apply_delay": "1h"});
+    let config = json!({"ttl": 30, "loop_wait": 1, "retry_timeout": 1, "standby_cluster": section});
+    let epoch = site.epoch();
+    agreed(&mut site, Command::Initialised { epoch, system_identifier, config }).await;
+    site
+}
+
+/// Takes the section out, as the cluster is to be promoted.
+async fn leave_the_other_site(site: &mut Real) {
+    let patch = json!({"standby_cluster": null});
+    agreed(site, Command::PatchConfig { patch }).await;
+    let (epoch, config_version) = (site.epoch(), Some(site.0.view().cluster.config_version));
+    agreed(site, Command::LeaveStandby { epoch, timeline: Some(1), config_version }).await;
+    assert_eq!(site.0.dynamic().standby_cluster, None);
+    let (node, _) = Machine::start(Node::default());
+    site.0.flows.borrow_mut().note(&node);
+    config_files::apply_configuration(&site.0, false).await.expect("applied");
+}
+
+/// A standby cluster that is late by its own setting has its newest WAL in the other site's archive alone.
+/// Its command went with the section, before the promotion; and a run of two seconds counted as one
+/// that hangs.
+/// Spec: SC-30.
+#[actix::test]
+async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
+    let Some(place) = Place::new() else { return };
+    let mut site = standby_cluster(&place).await;
+    let server = site.0.server().expect("it has one");
+    must(&mut site, standby()).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let late = sql(&server, "SELECT to_regclass('public.t') IS NULL").await;
+    assert_eq!(late.as_deref(), Some("t"), "it is an hour late");
+
+    std::fs::write(place.dir.path().join("archive/slow"), "").expect("write");
+    leave_the_other_site(&mut site).await;
+    must(&mut site, Operation::Promote { timeline: 0 }).await;
+    let rows = sql(&server, "SELECT count(*) FROM public.t").await;
+    assert_eq!(rows.as_deref(), Some("9000"));
+    assert!(config_files::left_archive_is_over(&site.0), "the files are written anew");
+}
+
+/// PostgreSQL ends for a file that is still being copied to the archive. Without that file all behind it would be
+/// lost, too.
+#[actix::test]
+async fn a_promoted_standby_cluster_waits_for_files_on_their_way() {
+    let Some(place) = Place::new() else { return };
+    let mut site = standby_cluster(&place).await;
+    let server = site.0.server().expect("it has one");
+    let half = place.dir.path().join("archive/half");
+    std::fs::write(&half, "").expect("write");
+    must(&mut site, standby()).await;
+    leave_the_other_site(&mut site).await;
+    let come_whole = async {
+        server.watch_postmaster().await.expect("it ran");
+        std::fs::remove_file(&half).expect("it was there");
+    };
+    let promotion = Box::pin(execute(site.0.clone(), Operation::Promote { timeline: 0 }));
+    let both = async { tokio::join!(promotion, come_whole) };
+    let (promoted, ()) = tokio::time::timeout(LONG, both).await.expect("in time");
+    promoted.expect("promoted");
+    let rows = sql(&server, "SELECT count(*) FROM public.t").await;
+    assert_eq!(rows.as_deref(), Some("9000"));
+    must(&mut site, stop(StopMode::Immediate)).await;
+}

@@ -1,0 +1,102 @@
+//! When a guard is armed, and for which lease.
+use std::time::Duration;
+
+use rustix::process::Signal;
+use surus::host::daemon::run;
+use surus::host::guard::deadline::lock;
+use surus::host::operations::guard;
+use surus::pure::operation::Operation;
+
+use crate::contract::Site;
+use crate::harness::{Place, kill};
+use crate::operations::Real;
+
+/// A daemon without a server, and the lease for which its guard is armed.
+pub async fn armed(place: &Place) -> (Real, u64) {
+    let mut site = Real::new(place.dir.path(), "").await;
+    let epoch = site.epoch();
+    site.execute(Operation::ArmGuard { epoch }).await.expect("armed");
+    (site, epoch)
+}
+
+/// Once this lease has ended another node may hold the next one. Promise P1.
+#[actix::test]
+async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "").await;
+    let epoch = site.epoch();
+    let deadline = || lock(&site.0.guarding.deadline);
+    while deadline().deadline_of(epoch).is_none() {
+        site.0.until_view_changes(Duration::from_millis(50)).await;
+    }
+    let ends = async || {
+        for _ in 0..u32::MAX {
+            deadline().deadline = None;
+            tokio::task::yield_now().await;
+        }
+    };
+    // The consensus sets the deadline again with each renewal, now and then in that very moment.
+    let mut refused = None;
+    for _ in 0..20 {
+        guard::disarm_guard(&site.0).await.expect("nothing writes");
+        let armed = tokio::select! {
+            biased;
+            armed = guard::arm_guard(&site.0, epoch) => armed,
+            () = ends() => panic!("it does not end"),
+        };
+        refused = refused.or(armed.err());
+        if refused.is_some() {
+            break;
+        }
+    }
+    let refused = refused.expect("it has ended");
+    assert!(refused.says("ended before its guard was armed"), "{refused}");
+    assert!(guard::must_be_armed(&site.0, epoch).is_err());
+}
+
+/// Without its daemon a server is ended at the deadline by its guard alone. Promise P1.
+#[actix::test]
+async fn a_guard_that_is_armed_outlives_its_daemon() {
+    let Some(place) = Place::new() else { return };
+    let (site, _) = armed(&place).await;
+    let process = site.0.guarding.process.borrow().clone().expect("it runs");
+    run::send_leaving(&site.0).await;
+    assert!(process.is_alive() && process.armed().is_some());
+    guard::disarm_guard(&site.0).await.expect("nothing writes");
+    run::send_leaving(&site.0).await;
+    assert!(!process.is_alive());
+}
+
+/// The flow has stopped PostgreSQL, and starts it again under this lease. Promise P1.
+#[actix::test]
+async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
+    let Some(place) = Place::new() else { return };
+    let (site, epoch) = armed(&place).await;
+    end_guard(&site).await;
+    let flow = async {
+        guard::disarm_guard(&site.0).await.expect("nothing writes");
+        guard::arm_guard(&site.0, epoch).await.expect("armed");
+    };
+    tokio::join!(guard::replace_dead_guard(&site.0), flow);
+    assert_eq!(guard::must_be_armed(&site.0, epoch), Ok(()));
+}
+
+/// It would end the server that is started next, with another lease.
+#[actix::test]
+async fn a_guard_that_a_flow_has_disarmed_meanwhile_is_not_armed_anew() {
+    let Some(place) = Place::new() else { return };
+    let (site, epoch) = armed(&place).await;
+    end_guard(&site).await;
+    let flow = guard::disarm_guard(&site.0);
+    let ((), disarmed) = tokio::join!(guard::replace_dead_guard(&site.0), flow);
+    disarmed.expect("nothing writes");
+    assert!(guard::must_be_armed(&site.0, epoch).is_err());
+}
+
+pub async fn end_guard(site: &Real) {
+    let guard = site.0.guarding.process.borrow().clone().expect("it runs");
+    kill(guard.pid().cast_signed(), Signal::KILL);
+    while guard.is_alive() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}

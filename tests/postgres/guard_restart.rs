@@ -1,0 +1,236 @@
+//! A daemon beside a guard: one of its last life, and one that is not armed.
+use std::fs::File;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{CWD, mkfifoat};
+use serde_json::json;
+use surus::host::consensus::Tell;
+use surus::host::guard::Guard;
+use surus::host::guard::deadline::lock;
+use surus::host::node::config_files;
+use surus::host::node::watchdog::open_watchdog;
+use surus::host::operations::promote::restart;
+use surus::host::operations::{execute, guard};
+use surus::host::os::clock;
+use surus::pure::cluster::state::command::Command;
+use surus::pure::consensus::io::Input;
+use surus::pure::operation::{Operation, Source, StopMode};
+
+use crate::contract::Site;
+use crate::guard_arming::{armed, end_guard};
+use crate::harness::{LONG, Place};
+use crate::operations::Real;
+use crate::slow_start::{created, must, primary, standby, stop};
+
+/// The consensus moves the deadline with its next renewal only; until then the old one would count.
+#[actix::test]
+async fn a_guard_that_was_found_follows_the_lease() {
+    let Some(place) = Place::new() else { return };
+    let (site, epoch) = armed(&place).await;
+    let guarding = &site.0.guarding;
+    let earlier = guarding.process.take().expect("it runs");
+    lock(&guarding.deadline).guard = None;
+    assert!(earlier.set_deadline(epoch, clock::now() + 10_000), "as the last life left it");
+
+    guard::find_guard(&site.0).await;
+    let found = guarding.process.borrow().clone().expect("it is found");
+    assert_eq!(found.pid(), earlier.pid());
+    let held = lock(&guarding.deadline); // no renewal moves it meanwhile
+    assert_eq!(found.armed(), held.deadline_of(epoch).map(|deadline| (epoch, deadline)));
+}
+
+/// Who restarts a standby that is to be promoted is about to let it write. Promise P1.
+#[actix::test]
+async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() {
+    let Some(place) = Place::new() else { return };
+    let mut site = created(place.dir.path(), "").await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    must(&mut site, standby()).await;
+    restart::restart_without_archive(&site.0).await.expect("the guard is armed");
+    site.execute(Operation::DisarmGuard).await.expect("a standby does not write");
+    let refused = restart::restart_without_archive(&site.0).await.expect_err("not armed");
+    assert!(refused.says("the guard is not armed"), "{refused}");
+}
+
+/// One that could not be looked for may be there, armed until a deadline that nobody knows. Promise P1.
+#[actix::test]
+async fn a_guard_that_cannot_be_looked_for_may_be_there() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "").await;
+    let server = site.0.server().expect("it has one");
+    let note = server.held.home().expect("it has one").join("guard.pid");
+    let kept = note.with_extension("kept");
+    std::fs::rename(&note, &kept).expect("it was noted");
+    std::os::unix::fs::symlink(&note, &note).expect("a link that leads nowhere");
+    let knows_all = || lock(&site.0.guarding.deadline).knows_guard;
+    lock(&site.0.guarding.deadline).knows_guard = false;
+    guard::find_guard(&site.0).await;
+    assert!(!knows_all(), "it saw nothing");
+    std::fs::rename(&kept, &note).expect("put back");
+    guard::find_guard(&site.0).await;
+    assert!(knows_all());
+}
+
+/// The directory with its note was wiped. It would end every server that is started here.
+#[actix::test]
+async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "").await;
+    let data_dir = site.0.server().expect("it has one").data_dir;
+    let binary = Path::new(env!("CARGO_BIN_EXE_surus"));
+    let stray = Guard::ensure(&data_dir, place.dir.path(), Some(binary)).expect("it starts");
+    guard::find_guard(&site.0).await;
+    let ends = async {
+        while stray.is_alive() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(LONG, ends).await.expect("it guards nothing");
+    assert!(site.0.guarding.process.borrow().as_ref().is_some_and(|own| own.is_alive()));
+}
+
+/// That guard is bound to the old deadline: who counted on the shorter one would write beside its server.
+/// Promise P1.
+#[actix::test]
+async fn a_shorter_ttl_waits_until_every_guard_is_known() {
+    let Some(place) = Place::new() else { return };
+    let mut site = Real::new(place.dir.path(), "").await;
+    let epoch = site.epoch();
+    let (system_identifier, config) = (String::from("7"), json!({"ttl": 30}));
+    let created = Command::Initialised { epoch, system_identifier, config };
+    site.execute(Operation::Propose { command: created }).await.expect("agreed");
+    lock(&site.0.guarding.deadline).knows_guard = false;
+    let command = Command::PatchConfig { patch: json!({"ttl": 10}) };
+    site.execute(Operation::Propose { command }).await.expect("agreed");
+
+    let deadline = || site.0.view().lease.deadline.unwrap_or(u64::MAX);
+    let agreed = || site.0.view().cluster.lease.as_ref().map(|lease| lease.ttl_ms);
+    let soon = Duration::from_millis(100);
+    while deadline() > clock::now() + 10_000 {
+        site.0.until_view_changes(soon).await;
+    }
+    let first = deadline();
+    while deadline() == first {
+        site.0.until_view_changes(soon).await;
+    }
+    assert_eq!(agreed(), Some(30_000), "two renewals were answered for ten seconds each");
+    guard::find_guard(&site.0).await;
+    while agreed() != Some(10_000) {
+        site.0.until_view_changes(soon).await;
+    }
+}
+
+/// Else it resets the machine while the guard still stops PostgreSQL.
+#[actix::test]
+async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
+    let Some(place) = Place::new() else { return };
+    let device = place.dir.path().join("pipe");
+    mkfifoat(CWD, &device, 0o600.into()).expect("a pipe");
+    let _reader = File::options().read(true).write(true).open(&device).expect("it opens");
+    let device = device.display();
+    let watchdog = format!("watchdog: {{mode: automatic, driver: testing, device: {device}}}\n");
+    let site = Real::new(place.dir.path(), &watchdog).await;
+    let epoch = site.epoch();
+    let deadline = || lock(&site.0.guarding.deadline).deadline_of(epoch);
+    while deadline().is_none() {
+        site.0.until_view_changes(Duration::from_millis(50)).await;
+    }
+    let before = deadline();
+    open_watchdog(&site.0).expect("it can be used");
+    // Behind this message the consensus has heard of it.
+    site.0.consensus.send(Tell(Input::Tick)).await.expect("it runs");
+    assert!(deadline().is_some() && deadline() < before, "it is seconds earlier");
+}
+
+/// One of two would be unknown, and end PostgreSQL at the first deadline.
+#[actix::test]
+async fn one_guard_is_started_for_all_who_ask_at_once() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "").await;
+    let epoch = site.epoch();
+    site.0.guarding.process.take().expect("it runs").end();
+    let arm = || guard::arm_guard(&site.0, epoch);
+    let (one, other) = tokio::join!(arm(), arm());
+    one.and(other).expect("armed");
+    let data_dir = site.0.server().expect("it has one").data_dir.canonicalize().expect("there");
+    let guards = format!("\0guard\0{}\0", data_dir.display());
+    let processes = std::fs::read_dir("/proc").expect("it is there").flatten();
+    let command_line = |entry: std::fs::DirEntry| std::fs::read(entry.path().join("cmdline")).ok();
+    let running = processes.filter_map(command_line);
+    let running = running.filter(|line| String::from_utf8_lossy(line).contains(&guards));
+    assert_eq!(running.count(), 1);
+}
+
+/// Much is read and written between the first look at the guard and the order. Promise P1.
+#[actix::test]
+async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
+    let Some(place) = Place::new() else { return };
+    let mut site = created(place.dir.path(), "").await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    let epoch = site.epoch();
+    let hold = hold_up_reads(&site, &place);
+    for (before, order) in
+        [(None, primary(&site)), (Some(standby()), Operation::Promote { timeline: 0 })]
+    {
+        let shown = format!("{order:?}");
+        for operation in before.into_iter().chain([Operation::ArmGuard { epoch }]) {
+            site.execute(operation).await.expect("done");
+        }
+        std::fs::write(&hold, "").expect("written");
+        let ends = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            end_guard(&site).await;
+            std::fs::remove_file(&hold).expect("it was there");
+        };
+        let (done, ()) = tokio::join!(execute(site.0.clone(), order), ends);
+        let refused = done.expect_err("nothing guards it");
+        assert!(refused.says("the guard is not armed"), "{shown}: {refused}");
+    }
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
+
+/// Makes each look at the control file wait for as long as the file exists whose path this returns.
+fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
+    let hold = place.dir.path().join("hold");
+    let slow = place.dir.path().join("slow");
+    let fast = site.0.server().expect("it has one").bin_dir;
+    std::fs::create_dir(&slow).expect("mkdir");
+    for program in std::fs::read_dir(&fast).expect("it is there").flatten() {
+        if program.file_name() != "pg_controldata" {
+            symlink(program.path(), slow.join(program.file_name())).expect("linked");
+        }
+    }
+    let program = slow.join("pg_controldata");
+    let text = format!(
+        "#!/bin/sh\nwhile test -e {}; do sleep 0.05; done\nexec {}/pg_controldata \"$@\"\n",
+        hold.display(),
+        fast.display()
+    );
+    std::fs::write(&program, text).expect("written");
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
+    site.0.server.borrow_mut().as_mut().expect("it has one").bin_dir = slow;
+    hold
+}
+
+/// The thread of a return that was called off works on for a moment: it would give the next primary
+/// the files of a standby, with which its commits wait for no replica. Promise P2.
+#[actix::test]
+async fn files_of_the_next_start_are_written_in_their_turn() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "").await;
+    let server = site.0.server().expect("it has one");
+    let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
+    // Has the settings checked, which takes its time.
+    config_files::prevalidate(&site.0, &server, &source).await;
+    let conf = server.config_dir().join("postgresql.conf");
+    let file = conf.clone();
+    let earlier = server.held.changing(move || {
+        std::thread::sleep(Duration::from_secs(1));
+        file.exists()
+    });
+    let written = config_files::write_standby_files(&site.0, &server, &source);
+    let (is_there, written) = tokio::join!(earlier, written);
+    assert_eq!((is_there, written, conf.exists()), (Ok(false), Ok(()), true));
+}

@@ -1,0 +1,264 @@
+//! A command of the operator's that hangs, or takes its time, holds up no change of the leader.
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use surus::host::node::api::reload::reload;
+use surus::host::node::api::requests::keep_answering;
+use surus::host::node::slots::logical;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::postmaster::stop::StoppedBy;
+use surus::host::rest::handle::Request;
+use surus::pure::cluster::slots::logical::Known;
+use surus::pure::cluster::state::command::Command;
+use surus::pure::config::Dynamic;
+use surus::pure::flow::node::State;
+use surus::pure::operation::{Operation, Report, StartAs, StopMode};
+use surus::pure::postgres::state::PgState;
+use surus::pure::postgres::wal::lsn::Lsn;
+
+use crate::contract::Site;
+use crate::harness::*;
+use crate::operations::Real;
+use crate::ports::free_ports;
+
+/// A node with a running primary, and these lines in its section `postgresql`.
+async fn primary(dir: &Path, more: &str) -> Real {
+    let mut site = Real::new(dir, more).await;
+    let epoch = site.epoch();
+    done(&mut site, Operation::ArmGuard { epoch }).await;
+    done(&mut site, Operation::CreateCluster { method: "initdb".into() }).await;
+    done(&mut site, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
+    done(&mut site, Operation::CreateRoles).await;
+    done(&mut site, Operation::SealCluster).await;
+    let server = site.0.server().expect("it has one");
+    let system_identifier = server.control().await.expect("it is there").system_identifier;
+    let config = serde_json::json!({});
+    let born = Command::Initialised { epoch, system_identifier, config };
+    done(&mut site, Operation::Propose { command: born }).await;
+    site
+}
+
+async fn done(site: &mut Real, operation: Operation) -> Report {
+    site.execute(operation).await.expect("it is done")
+}
+
+fn runs(note: &Path) -> usize {
+    std::fs::read_to_string(note).unwrap_or_default().lines().count()
+}
+
+/// A leader that lost its lease has no time for it.
+/// Spec: HK-4.
+#[actix::test]
+async fn before_stop_runs_ahead_of_each_stop_that_was_ordered() {
+    let Some(place) = Place::new() else { return };
+    let note = place.dir.path().join("data/ran");
+    let script = format!("  before_stop: sh -c 'echo >> {}'\n", note.display());
+    let mut site = primary(place.dir.path(), &script).await;
+    let epoch = site.epoch();
+    let stops = [
+        (StopMode::Immediate, State::Demoting, 0),
+        (StopMode::Immediate, State::Rebuilding, 1),
+        (StopMode::Fast, State::ShuttingDown, 2),
+    ];
+    for (mode, state, ran) in stops {
+        site.0.seen.borrow_mut().node_state = Some(state);
+        done(&mut site, Operation::StopPostgres { mode }).await;
+        assert_eq!(runs(&note), ran, "{state:?}");
+        done(&mut site, Operation::ArmGuard { epoch }).await;
+        done(&mut site, Operation::StartPostgres { start_as: StartAs::Primary { epoch } }).await;
+    }
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+    assert_eq!(runs(&note), 2);
+}
+
+#[actix::test]
+async fn a_before_stop_that_hangs_is_ended_and_the_stop_is_clean() {
+    let Some(place) = Place::new() else { return };
+    let script = "  before_stop: sh -c 'sleep 600; true'\n";
+    let mut site = primary(place.dir.path(), script).await;
+    let begun = Instant::now();
+    let stopped = done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    assert!(matches!(stopped, Report::At { lsn, .. } if lsn > Lsn(0)), "{stopped:?}");
+    assert!(begun.elapsed() > Duration::from_secs(5), "the script had its time");
+}
+
+/// And its slots: replicas find theirs, and no consumer one that lacks changes.
+/// Spec: PR-5.
+#[actix::test]
+async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
+    let Some(place) = Place::new() else { return };
+    let roles = "  parameters: {maintenance_work_mem: 1MB}\n  parameters_primary: {maintenance_work_mem: 9MB}\n  \
+        pg_hba_replica: [local all all trust, 'host all all 127.0.0.1/32 trust']\n";
+    let mut site = primary(place.dir.path(), roles).await;
+    let server = site.0.server().expect("it has one");
+    let rules = "SELECT count(*)::text FROM pg_catalog.pg_hba_file_rules";
+    assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("9MB"));
+    assert_ne!(sql(&server, rules).await.as_deref(), Some("2"));
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
+    assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("1MB"));
+    assert_eq!(sql(&server, rules).await.as_deref(), Some("2"));
+    let config = serde_json::json!({"slots": {"kept": {"type": "physical"}}});
+    site.0.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(&config))));
+    let node = site.0.clone();
+    let are_judged = || logical::known(&node) == Ok(Known::default());
+    assert!(!are_judged(), "logical ones may be out of date since it follows");
+    let epoch = site.epoch();
+    done(&mut site, Operation::ArmGuard { epoch }).await;
+    done(&mut site, Operation::Promote { timeline: 3 }).await;
+    assert_eq!(sql(&server, "SHOW maintenance_work_mem").await.as_deref(), Some("9MB"));
+    let slots = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots";
+    assert_eq!(sql(&server, slots).await.as_deref(), Some("kept"));
+    assert!(are_judged());
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+}
+
+/// Promotes a standby whose `recovery_end_command` notes that it runs, and ends so.
+async fn is_promoted_after_one_run(end: &str) {
+    let Some(place) = Place::new() else { return };
+    let note = place.dir.path().join("data/ran");
+    let command = format!("  recovery_conf: {{recovery_end_command: 'echo ran >> ran; {end}'}}\n");
+    let mut site = primary(place.dir.path(), &command).await;
+    let epoch = site.epoch();
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
+    done(&mut site, Operation::ArmGuard { epoch }).await;
+    let promoted = done(&mut site, Operation::Promote { timeline: 3 }).await;
+    assert!(matches!(promoted, Report::Promoted { timeline: 3, .. }), "{promoted:?}");
+    assert_eq!(runs(&note), 1);
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+}
+
+#[actix::test]
+async fn a_recovery_end_command_that_takes_its_time_runs_once() {
+    is_promoted_after_one_run("sleep 5").await;
+}
+
+/// `timeout -s KILL` ends it so, and PostgreSQL ends then. Each member in turn was promoted in vain, for ever.
+#[actix::test]
+async fn a_recovery_end_command_that_is_killed_prevents_no_promotion() {
+    is_promoted_after_one_run("kill -9 $$").await;
+}
+
+/// The leader was killed while it archived. PostgreSQL asks the archive for the last segment, also where pg_wal
+/// has it, and ended in the promotion of each member, for ever.
+#[actix::test]
+async fn half_a_file_in_the_archive_prevents_no_promotion() {
+    let Some(place) = Place::new() else { return };
+    let archive = place.archive();
+    let command = format!("cp {}/%f %p", archive.display());
+    let more = format!("  recovery_conf: {{restore_command: '{command}'}}\n");
+    let mut site = primary(place.dir.path(), &more).await;
+    let server = site.0.server().expect("it has one");
+    sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Fast }).await;
+    let entries = std::fs::read_dir(server.data_dir.join("pg_wal")).expect("it is there");
+    let names = entries.map(|entry| entry.expect("it can be read").file_name());
+    for segment in names.filter(|name| name.len() == 24) {
+        std::fs::write(archive.join(segment), [0u8; 4096]).expect("written");
+    }
+    done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
+    // A reload has brought another port, which counts from the next start on.
+    let mut config = (*site.0.config()).clone();
+    config.postgresql.as_mut().expect("its section").port = free_ports(1)[0];
+    *site.0.config.write().expect("no thread panics") = Arc::new(config);
+    let epoch = site.epoch();
+    done(&mut site, Operation::ArmGuard { epoch }).await;
+    let promoted = done(&mut site, Operation::Promote { timeline: 3 }).await;
+    assert!(matches!(promoted, Report::Promoted { timeline: 3, .. }), "{promoted:?}");
+    let server = site.0.server().expect("it has one");
+    assert_eq!(sql(&server, "SELECT x FROM t").await.as_deref(), Some("1"));
+    done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
+}
+
+/// Started again without its signal files it is the primary at once, on the timeline that it began.
+#[tokio::test]
+async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
+    let Some(mut place) = Place::new() else { return };
+    let first = place.primary("one").await;
+    let replica = place.replica("two", &first).await;
+    let mut ends = files(&replica, Some(&first));
+    let conf = ends.postgresql_conf.get_or_insert_default();
+    conf.push_str("recovery_end_command = 'echo ran >> ran; exec sleep 600'\n");
+    replica.reload_with(&ends).await.expect("reloaded");
+    facts_when(&replica, |facts| facts.replication_state.as_deref() == Some("streaming")).await;
+    sql(&first, "CREATE TABLE t AS SELECT 1 AS x").await;
+    first.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
+    let second = Duration::from_secs(1);
+    tokio::select! {
+        promoted = replica.promote(LONG) => panic!("{promoted:?}"),
+        _ = replica.restore_command_hangs(second) => panic!("it is another command"),
+        _ = replica.recovery_end_command_hangs(2 * second) => {}
+    }
+    replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
+    replica.start(&files(&replica, None), LONG, Ready::ReadWrite).await.expect("start");
+    assert_eq!(replica.promote(LONG).await.expect("it is").0, 2);
+    assert_eq!(sql(&replica, "SELECT x FROM t").await.as_deref(), Some("1"));
+    assert_eq!(runs(&replica.data_dir.join("ran")), 1);
+}
+
+/// The checkpointer runs it, and without the checkpointer there is neither a checkpoint nor a stop.
+#[tokio::test]
+async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_stop() {
+    let Some(mut place) = Place::new() else { return };
+    let first = place.primary("one").await;
+    let replica = place.replica("two", &first).await;
+    let mut cleans = files(&replica, Some(&first));
+    let conf = cleans.postgresql_conf.get_or_insert_default();
+    conf.push_str("archive_cleanup_command = 'echo ran >> ran; sleep 600; true'\n");
+    replica.reload_with(&cleans).await.expect("reloaded");
+    let note = replica.data_dir.join("ran");
+    for run in 1..=2 {
+        sql(&first, "SELECT pg_catalog.txid_current()").await;
+        first.checkpoint().await.expect("a checkpoint");
+        let end = facts(&first).await.flush_lsn;
+        facts_when(&replica, |facts| facts.replay_lsn >= end).await;
+        if run == 1 {
+            let done = tokio::time::timeout(LONG, replica.checkpoint()).await;
+            done.expect("it ends").expect("a checkpoint");
+        } else {
+            let runs_again = async {
+                while runs(&note) < run {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            tokio::select! {
+                done = replica.checkpoint() => panic!("the command holds it up: {done:?}"),
+                () = runs_again => {}
+            }
+        }
+        assert_eq!(runs(&note), run);
+    }
+    let stopped = replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
+    assert_eq!((stopped.by, stopped.clean), (StoppedBy::Fast, true));
+}
+
+/// Spec: PR-9.
+#[actix::test]
+async fn a_restart_that_takes_long_is_answered_while_the_start_goes_on() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 1\n").await;
+    let (requests, received) = tokio::sync::mpsc::channel(1);
+    actix::spawn(keep_answering(site.0.clone(), received));
+    let _doing = site.0.doing(PgState::Starting);
+    let (reply, answer) = tokio::sync::oneshot::channel();
+    requests.send(Request::Restart { timeout_ms: None, reply }).await.expect("it is taken up");
+    let answer = tokio::time::timeout(LONG, answer).await.expect("in time").expect("an answer");
+    assert!(answer.expect_err("it goes on").says("postgres is still starting"));
+    assert!(site.0.asked.requests.borrow().restart, "it goes on");
+}
+
+/// Spec: PR-17.
+#[actix::test]
+async fn a_reload_of_a_file_with_faults_says_them_and_changes_nothing() {
+    let Some(place) = Place::new() else { return };
+    let site = Real::new(place.dir.path(), "  pg_ctl_timeout: 7\n").await;
+    let file = place.dir.path().join("surus.yml");
+    let good = std::fs::read_to_string(&file).expect("it is there");
+    let bad = good.replace("timeout: 7", "timeout: 8") + "  database: [x]\n";
+    std::fs::write(&file, bad).expect("write");
+    let faults = reload(&site.0).await.expect_err("it has one");
+    assert!(faults.says("postgresql.database: must be text, but is a list"), "{faults}");
+    assert_eq!(site.0.settings().pg_ctl_timeout, Some(7));
+}

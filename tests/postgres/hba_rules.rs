@@ -1,0 +1,125 @@
+//! Surus's judgement of pg_hba.conf is a real server's.
+use surus::host::postgres::client::session::Session;
+use surus::pure::postgres::hba::login::{Login, Way, refusal};
+use surus::pure::postgres::hba::unreadable;
+
+use super::harness::*;
+
+/// One rule that PostgreSQL cannot read keeps a server from starting: our judgement is a real
+/// server's.
+#[tokio::test]
+async fn rules_are_judged_as_postgresql_judges_them() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.primary("one").await;
+    let session = session(&server).await;
+    let path = server.data_dir.join("pg_hba.conf");
+    let own = std::fs::read_to_string(&path).expect("the file");
+    for rule in RULES.lines().map(str::trim).filter(|rule| !rule.is_empty()) {
+        std::fs::write(&path, format!("{own}\n{rule}\n")).expect("written");
+        let count = "SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL";
+        let refused = session.value(count).await.expect("an answer").expect("a number") != "0";
+        let entries = [rule.to_owned()];
+        assert_eq!(!unreadable(&entries).is_empty(), refused, "{rule}");
+    }
+    std::fs::write(&path, own).expect("written");
+}
+
+/// Surus judges its own login by the rules as the server does, whichever rule decides.
+#[tokio::test]
+async fn rules_refuse_a_login_where_a_server_does() {
+    let Some(mut place) = Place::new() else { return };
+    let server = place.primary("one").await;
+    let mut by_socket = server.connection.clone();
+    by_socket.host = server.state_dir.display().to_string();
+    // A session inherits the time from the postmaster, which has read the rules by then.
+    let read_at = async || {
+        let session = Session::open(&by_socket, "test").await.expect("a session");
+        session.value("SELECT pg_conf_load_time()::text").await.expect("an answer")
+    };
+    let path = server.data_dir.join("pg_hba.conf");
+    let way = Way::from_host(&server.connection.host);
+    let login = Login { way, database: Some("postgres"), user: "boss" };
+    for list in LISTS.lines().map(str::trim).filter(|list| !list.is_empty()) {
+        let (before, rules) = (read_at().await, list.replace('|', "\n"));
+        std::fs::write(&path, format!("local all all scram-sha-256\n{rules}\n")).expect("written");
+        server.reload().await.expect("reload");
+        while read_at().await == before {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        let refused = Session::open(&server.connection, "test").await.is_err();
+        assert_eq!(refusal(&[rules], &login).is_some(), refused, "{list}");
+    }
+}
+
+const LISTS: &str = r#"
+    host all all 127.0.0.0/8 scram-sha-256
+    host all all 128.0.0.0/8 scram-sha-256
+    host all all 127.0.0.9 255.255.255.0 scram-sha-256
+    host all all 127.0.0.9 255.255.255.255 scram-sha-256
+    host all all ::/0 scram-sha-256
+    host all all 127.0.0.1/32 reject|host all all all scram-sha-256
+    host all all 10.0.0.0/8 reject|host all all all scram-sha-256
+    host "all" all all scram-sha-256
+    host all "all" all scram-sha-256
+    host app,"postgres" other,boss all scram-sha-256
+    host app other,boss all scram-sha-256
+    host sameuser all all scram-sha-256
+    host replication all all scram-sha-256
+    host all \|all all reject|host all all all scram-sha-256
+    # none
+"#;
+
+const RULES: &str = "
+    local all all trust
+    local all all ident
+    local all all peer map=x
+    local all all gss
+    local all all cert
+    local all all MD5
+    local all all sspi
+    local all all
+    LOCAL all all trust
+    host all all 10.0.0.0/8 md5
+    host all all 10.0.0.0/33 md5
+    host all all 10.0.0.0/8 peer
+    host all all 10.0.0.0/8 cert
+    host all all 10.0.0.0/8 md5 foo
+    host all all 10.0.0.0/8 md5 foo=bar
+    host all all 10.0.0.0/8 ident maps=x
+    host all all 10.0.0.0/8 md5 map=x
+    host all all 10.0.0.0/8 ident map=x
+    host all all 10.0.0.0/8 ldap
+    host all all 10.0.0.0/8 ldap ldapserver=a
+    host all all 10.0.0.0/8 ldap ldapserver=a ldapbasedn=b
+    host all all 10.0.0.0/8 ldap ldapserver=a ldapprefix=x
+    host all all 10.0.0.0/8 ldap ldapserver=a, ldapprefix=x
+    host all all 10.0.0.0/8 ldap ldapserver=a ldapprefix=x ldapbasedn=b
+    host all all 10.0.0.0/8 ldap ldapserver=a ldapbasedn=b ldapsearchattribute=c ldapsearchfilter=d
+    host all all 10.0.0.0/8 ldap ldapserver=a ldapbasedn=b ldapport=x
+    host all all 10.0.0.0/8 ldap ldapurl=ldap://a/b?c
+    host all all 10.0.0.0/8 ldap ldapurl=ldap://a/b ldapprefix=x
+    host all all 10.0.0.0/8 ldap ldapurl=ldap://a
+    host all all 10.0.0.0/8 md5 ldapserver=a
+    host all all 10.0.0.0/8 radius
+    host all all 10.0.0.0/8 radius radiusservers=127.0.0.1 radiussecrets=x
+    host all all 10.0.0.0/8 radius radiusservers=127.0.0.1 radiussecrets=\"x,y\"
+    host all all 10.0.0.0/8 pam pamservice=x
+    host all all 10.0.0.0/8 gss include_realm=0
+    host all all 10/8 md5
+    host all all 10.1/16 md5
+    host all all 010.0.0.0/8 md5
+    host all all 256/8 md5
+    host all all 1.2.3.4.5/8 md5
+    host all all 10.0.0.1 md5
+    host all all 10.0.0.1 255.255.255.255 md5
+    host all all 10.0.0.1 ffff::1 md5
+    host all all ::1/128 scram-sha-256
+    host all all ::1/129 scram-sha-256
+    host all all example.invalid md5
+    host all all .example.com md5
+    host all all example.com/8 md5
+    host all all samenet md5
+    host all all samehost,samenet md5
+    host all all one.invalid,two.invalid md5
+    host all all 10.0.0.0/8 secret
+";

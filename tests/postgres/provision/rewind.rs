@@ -1,0 +1,283 @@
+//! pg_rewind after a crash: a recovery comes first, which needs the configuration and no signal file. And what it
+//! must not leave behind as good data.
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::time::Duration;
+
+use surus::host::postgres::Server;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::host::postgres::provision::basebackup::Remote;
+use surus::pure::cluster::facts::DataDirectory;
+use surus::pure::cluster::facts::sql::SqlFacts;
+use surus::pure::cluster::failover::data_loss::parted;
+use surus::pure::operation::{Operation, Report, Source, StopMode};
+
+use crate::contract::Site;
+use crate::harness::*;
+use crate::operations::Real;
+use crate::slow_start::{created, must, standby, stop};
+
+fn streams(facts: &SqlFacts) -> bool {
+    facts.replication_state.as_deref() == Some("streaming")
+}
+
+/// Promotes the replica, and lets the old primary write on.
+async fn part(old: &Server, new: &Server) {
+    facts_when(new, streams).await;
+    new.promote(LONG).await.expect("promoted");
+    new.checkpoint().await.expect("checkpoint");
+    sql(old, "CREATE TABLE lost AS SELECT 1 AS x").await;
+    sql(new, "CREATE TABLE kept AS SELECT 1 AS x").await;
+}
+
+/// A primary that writes on beside its promoted replica, and that replica.
+async fn parted_servers(place: &mut Place) -> (Server, Server) {
+    let one = place.primary("one").await;
+    let two = place.replica("two", &one).await;
+    part(&one, &two).await;
+    (one, two)
+}
+
+async fn rewound(server: &Server, leader: &Server) {
+    server.rewind(&remote(leader, "rewinder"), &[], LONG).await.expect("rewound");
+    server.write_passfile(&remote(leader, "replicator").passfile).await.expect("passfile");
+    server.start(&files(server, Some(leader)), LONG, Ready::Accepting).await.expect("start");
+    facts_when(server, |facts| streams(facts) && facts.timeline == 2).await;
+    let found = "SELECT to_regclass('lost') IS NULL AND to_regclass('kept') IS NOT NULL";
+    assert_eq!(sql(server, found).await.as_deref(), Some("t"));
+}
+
+/// Where a distribution keeps the files outside of the data directory, every failover cost a new copy.
+#[tokio::test]
+async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
+    let Some(mut place) = Place::new() else { return };
+    let mut one = place.server("one");
+    let etc = one.state_dir.join("etc");
+    std::fs::create_dir(&etc).expect("mkdir");
+    own(&one, &etc);
+    one.config_dir = Some(etc);
+    let password = one.connection.password.clone();
+    let options = ["--data-checksums".to_owned(), no_sync()];
+    one.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
+    one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
+    one.create_roles(&roles()).await.expect("roles");
+    std::fs::remove_file(one.data_dir.join("postgresql.conf")).expect("initdb wrote one");
+    let two = place.replica("two", &one).await;
+    part(&one, &two).await;
+    one.stop(StopMode::Immediate, None).await.expect("stop");
+    rewound(&one, &two).await;
+}
+
+/// The recovery ends with a checkpoint, and that one removed what pg_rewind reads next.
+#[tokio::test]
+async fn a_crashed_primary_that_keeps_no_old_wal_is_rewound() {
+    let Some(mut place) = Place::new() else { return };
+    let (one, two) = parted_servers(&mut place).await;
+    sql(&one, "ALTER SYSTEM SET wal_keep_size = 0").await;
+    for _ in 0..3 {
+        sql(&one, "INSERT INTO lost VALUES (2)").await;
+        sql(&one, "SELECT pg_catalog.pg_switch_wal()").await;
+    }
+    one.stop(StopMode::Immediate, None).await.expect("stop");
+    rewound(&one, &two).await;
+}
+
+/// Clients that check the name refuse another server's. Source: hapostgres/pg_auto_failover#773.
+#[tokio::test]
+async fn a_rewind_and_a_copy_leave_a_server_its_own_certificate() {
+    let Some(mut place) = Place::new() else { return };
+    let (one, two) = parted_servers(&mut place).await;
+    for (server, text) in [(&one, "one's"), (&two, "two's")] {
+        for name in ["server.crt", "server.key"] {
+            let path = server.data_dir.join(name);
+            std::fs::write(&path, text).expect("written");
+            own(server, &path);
+        }
+    }
+    let certificate = || std::fs::read_to_string(one.data_dir.join("server.crt")).expect("there");
+    one.stop(StopMode::Immediate, None).await.expect("stop");
+    rewound(&one, &two).await;
+    assert_eq!(certificate(), "one's");
+    one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    one.clear_data_directory().await.expect("cleared");
+    one.basebackup(&remote(&two, "replicator"), &[no_sync()], &mut |_| {}).await.expect("copied");
+    assert_eq!(certificate(), "two's");
+    one.start(&files(&one, Some(&two)), LONG, Ready::Accepting).await.expect("start");
+    assert_eq!(certificate(), "one's");
+}
+
+/// pg_rewind refuses a link where the source has a directory, and breaks off half-way at a file that it may not write.
+/// Source: sorintlab/stolon#468, cloudnative-pg/cloudnative-pg#3698.
+#[tokio::test]
+async fn a_server_with_links_and_read_only_files_is_rewound() {
+    let Some(mut place) = Place::new() else { return };
+    let (one, two) = parted_servers(&mut place).await;
+    for server in [&one, &two] {
+        let (logs, key) = (server.state_dir.join("logs"), server.data_dir.join("server.key"));
+        std::fs::create_dir(&logs).expect("mkdir");
+        symlink(&logs, server.data_dir.join("log")).expect("a link");
+        std::fs::write(&key, "a key").expect("written");
+        std::fs::set_permissions(&key, PermissionsExt::from_mode(0o400)).expect("chmod");
+        own(server, &logs);
+        own(server, &key);
+    }
+    one.stop(StopMode::Immediate, None).await.expect("stop");
+    rewound(&one, &two).await;
+    let logs = std::fs::read_link(one.data_dir.join("log")).expect("it is a link again");
+    assert_eq!(logs, one.state_dir.join("logs"));
+}
+
+/// Only the data of a crashed primary show how far it had written.
+#[tokio::test]
+async fn commits_that_the_next_leader_lacks_are_counted() {
+    let Some(mut place) = Place::new() else { return };
+    let (one, two) = parted_servers(&mut place).await;
+    sql(&one, "INSERT INTO lost SELECT generate_series(1, 1000)").await;
+    one.stop(StopMode::Immediate, None).await.expect("stop");
+    let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
+    let left = parted(1, None, &leader, false).expect("it left timeline 1");
+    let (end, commits) = one.wal_from(1, left.at).await.expect("it lies there");
+    // Each row has a record of its own. Autovacuum may commit, too.
+    assert!((2..500).contains(&commits) && end > left.at, "{commits} up to {end}");
+    assert_eq!(one.wal_from(1, end).await, Ok((end, 0)));
+    let none = one.wal_from(9, left.at).await.expect_err("there is no such timeline");
+    assert!(none.says("found no WAL"), "{none}");
+}
+
+/// PostgreSQL refuses crash recovery beside a signal file.
+#[tokio::test]
+async fn a_crashed_standby_is_rewound() {
+    let Some(mut place) = Place::new() else { return };
+    let one = place.primary("one").await;
+    let two = place.replica("two", &one).await;
+    let three = place.replica("three", &one).await;
+    part(&one, &two).await;
+    let end = facts(&one).await.flush_lsn;
+    facts_when(&three, |facts| facts.replay_lsn >= end).await;
+    three.stop(StopMode::Immediate, None).await.expect("stop");
+    three.mark_finished().expect("the copy has long run");
+    rewound(&three, &two).await;
+
+    // The recovery gives its WAL an end that nobody else has, though nothing was rewound.
+    three.stop(StopMode::Immediate, None).await.expect("stop");
+    let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
+    three.rewind(&nobody, &[], LONG).await.expect_err("nobody answers");
+    assert_eq!(three.unfinished(), Ok(Some("rewind".into())), "it can follow no one as it is");
+}
+
+/// Puts a shell script in the place of the server's pg_rewind.
+pub fn replace_pg_rewind(server: &mut Server, script: &str) {
+    let programs = server.state_dir.join("bin");
+    std::fs::create_dir(&programs).expect("mkdir");
+    for name in ["postgres", "pg_controldata"] {
+        symlink(server.bin_dir.join(name), programs.join(name)).expect("link");
+    }
+    let rewind = programs.join("pg_rewind");
+    let text = format!("#!/bin/sh\ntest \"$1\" = --help && exit\n{script}\n");
+    std::fs::write(&rewind, text).expect("written");
+    std::fs::set_permissions(&rewind, PermissionsExt::from_mode(0o755)).expect("chmod");
+    open_to_all(&programs);
+    server.bin_dir = programs;
+}
+
+/// Some of its files are the leader's and some its own, and PostgreSQL would start on them.
+#[tokio::test]
+async fn data_that_was_rewound_half_way_is_not_whole() {
+    let Some(mut place) = Place::new() else { return };
+    let mut server = place.primary("one").await;
+    server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    replace_pg_rewind(&mut server, "echo 'pg_rewind: need to copy 5 MB' >&2; exit 1");
+    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("it broke off");
+    assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+    assert_eq!(server.inspect().await.expect("a look").data, DataDirectory::Incomplete);
+}
+
+pub fn source(of: &Server, host: &str) -> Source {
+    let port = of.connection.port;
+    Source { member: "other".into(), host: host.into(), port, slot: None }
+}
+
+/// A node that runs as a primary, and a replica that streams from it.
+async fn streaming_pair(place: &mut Place) -> (Real, Server) {
+    let site = created(place.dir.path(), "").await;
+    let server = site.0.server().expect("it has one");
+    server.create_roles(&roles()).await.expect("roles");
+    let mut other = place.replica("other", &server).await;
+    other.connection.password = server.connection.password.clone();
+    facts_when(&other, streams).await;
+    (site, other)
+}
+
+/// A former leader that runs and has written on, and the replica that was promoted in its place.
+pub async fn former_leader(place: &mut Place) -> (Real, Source) {
+    let (site, other) = streaming_pair(place).await;
+    assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
+    let server = site.0.server().expect("it has one");
+    sql(&server, "CREATE TABLE lost AS SELECT 1 AS x").await;
+    (site, source(&other, "127.0.0.1"))
+}
+
+/// A rewind removes these commits from the data: afterwards they cannot be counted.
+#[actix::test]
+async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
+    let Some(mut place) = Place::new() else { return };
+    let (mut site, source) = former_leader(&mut place).await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    let report = site.execute(Operation::CheckDivergence { source }).await.expect("compared");
+    assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
+    let noted = async {
+        while site.0.view().cluster.losses.is_empty() {
+            site.0.until_view_changes(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::time::timeout(LONG, noted).await.expect("the log has it");
+    let found = site.0.view().cluster.losses[0].found.clone().expect("its data were read");
+    assert!(found.member == "n1" && found.commits > 0, "{found:?}");
+}
+
+/// The leader was lost before the rewind: this copy may be the only one left that can lead.
+#[actix::test]
+async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
+    let Some(mut place) = Place::new() else { return };
+    let (mut site, source) = former_leader(&mut place).await;
+    must(&mut site, stop(StopMode::Immediate)).await;
+    let gone = Source { port: 1, ..source };
+    let report = site.execute(Operation::Rewind { source: gone }).await.expect("nothing is tried");
+    assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
+    assert_eq!(site.0.server().expect("it has one").unfinished(), Ok(None));
+    must(&mut site, standby()).await;
+}
+
+/// Two servers have begun a timeline 2 each, independently. pg_rewind goes by the numbers, and
+/// would take the WAL of the one for that of the other.
+#[actix::test]
+async fn two_histories_of_one_number_are_never_mixed() {
+    let Some(mut place) = Place::new() else { return };
+    let (mut site, source) = former_leader(&mut place).await;
+    for operation in
+        [stop(StopMode::Fast), standby(), Operation::Promote { timeline: 0 }, stop(StopMode::Fast)]
+    {
+        must(&mut site, operation).await;
+    }
+    let refused = site.execute(Operation::Rewind { source }).await.expect_err("two histories");
+    assert!(refused.says("pg_rewind would mix two histories"), "{refused}");
+}
+
+/// A server was started beside the leader without its `standby.signal`, on the same timeline: it
+/// would come back with rows that no other node has.
+#[actix::test]
+async fn what_was_written_beside_the_leader_is_not_followed() {
+    let Some(mut place) = Place::new() else { return };
+    let (mut site, other) = streaming_pair(&mut place).await;
+    let server = site.0.server().expect("it has one");
+    other.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    other.start(&files(&other, None), LONG, Ready::ReadWrite).await.expect("as a primary");
+    sql(&server, "CREATE TABLE alone AS SELECT 1 AS x").await;
+    server.number_copy().await.expect("it ran here");
+    must(&mut site, stop(StopMode::Fast)).await;
+    let source = source(&other, "127.0.0.1");
+    let compare = Operation::CheckDivergence { source: source.clone() };
+    let report = site.execute(compare).await.expect("compared");
+    assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
+    let refused = site.execute(Operation::Rewind { source }).await.expect_err("two histories");
+    assert!(refused.says("pg_rewind would mix two histories"), "{refused}");
+}

@@ -1,0 +1,237 @@
+//! Starts that wait for a program of the operator's, or for recovery.
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use surus::host::node::config_files;
+use surus::host::operations::execute;
+use surus::host::postgres::conf::files::Signal;
+use surus::host::postgres::postmaster::start::Ready;
+use surus::pure::flow::node::State;
+use surus::pure::operation::{Operation, Report, Source, StartAs, StartFault, StopMode};
+
+use crate::contract::Site;
+use crate::harness::{LONG, Place, sql};
+use crate::operations::Real;
+
+pub async fn must(site: &mut Real, operation: Operation) -> Report {
+    let shown = format!("{operation:?}");
+    site.execute(operation).await.unwrap_or_else(|problem| panic!("{shown}: {problem}"))
+}
+
+pub fn primary(site: &Real) -> Operation {
+    Operation::StartPostgres { start_as: StartAs::Primary { epoch: site.epoch() } }
+}
+
+pub fn standby() -> Operation {
+    Operation::StartPostgres { start_as: StartAs::Standby { source: None } }
+}
+
+pub fn stop(mode: StopMode) -> Operation {
+    Operation::StopPostgres { mode }
+}
+
+pub async fn created(dir: &Path, more: &str) -> Real {
+    let mut site = Real::new(dir, more).await;
+    let start = primary(&site);
+    let epoch = site.epoch();
+    for operation in [
+        Operation::ArmGuard { epoch },
+        Operation::CreateCluster { method: "initdb".into() },
+        start,
+        Operation::CreateRoles,
+        Operation::SealCluster,
+    ] {
+        must(&mut site, operation).await;
+    }
+    site
+}
+
+/// After a full stop each start gave the archive a minute, and was given up after ten seconds, for ever.
+#[actix::test]
+async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
+    let Some(place) = Place::new() else { return };
+    let more = "  parameters: {archive_mode: 'on', archive_command: 'exec sleep 600'}\n";
+    let mut site = created(place.dir.path(), more).await;
+    let server = site.0.server().expect("it has one");
+    sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
+    sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
+    must(&mut site, stop(StopMode::Immediate)).await;
+    let waiting = server.waiting_for_archive().expect("read");
+    assert!(!waiting.is_empty());
+    let began = Instant::now();
+    must(&mut site, standby()).await;
+    let lasted = began.elapsed();
+    assert!(lasted < Duration::from_secs(55), "the archive had its minute");
+    let kept = server.kept_for_archive().expect("read");
+    let waits = server.waiting_for_archive().expect("read");
+    assert!(waiting.iter().all(|name| kept.contains(name) || waits.contains(name)));
+    // Within five seconds the archive had its time, and so had the copies.
+    assert!(kept == waiting || lasted > Duration::from_secs(5), "housekeeping offers them");
+}
+
+/// An archive that is away and a disk that it has filled would have kept the cluster down.
+#[actix::test]
+async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
+    let Some(place) = Place::new() else { return };
+    let more = "  parameters: {archive_mode: 'on', archive_command: 'false'}\n";
+    let mut site = created(place.dir.path(), more).await;
+    let server = site.0.server().expect("it has one");
+    sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
+    must(&mut site, stop(StopMode::Immediate)).await;
+    std::fs::write(server.unarchived_dir(), "in the way").expect("written");
+    let waiting = server.waiting_for_archive().expect("read");
+    must(&mut site, standby()).await;
+    assert!(!waiting.is_empty() && server.waiting_for_archive() == Ok(waiting), "they stay");
+}
+
+/// A standby leaves archiving to its leader, which counts all that it has received as archived.
+#[actix::test]
+async fn a_former_primary_archives_what_waits_before_it_follows() {
+    let Some(place) = Place::new() else { return };
+    let archive = place.archive();
+    let to = archive.display();
+    let command = format!("test -e {to}/mended && cp %p {to}/%f");
+    let more = format!("  parameters: {{archive_mode: 'on', archive_command: '{command}'}}\n");
+    let mut site = created(place.dir.path(), &more).await;
+    let server = site.0.server().expect("it has one");
+    sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
+    must(&mut site, stop(StopMode::Immediate)).await;
+    let waiting = server.waiting_for_archive().expect("read");
+    std::fs::write(archive.join("mended"), "").expect("written");
+    let leader = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
+    let start_as = StartAs::Standby { source: Some(leader) };
+    must(&mut site, Operation::StartPostgres { start_as }).await;
+    assert!(!waiting.is_empty() && waiting.iter().all(|name| archive.join(name).exists()));
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
+
+/// During a start the housekeeping finds no server to reload, and would take the change for one
+/// that is in force.
+#[actix::test]
+async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
+    let Some(place) = Place::new() else { return };
+    let mut site = created(place.dir.path(), "").await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    site.0.seen.borrow_mut().versions.dynamic = Some(1);
+    let start = primary(&site);
+    let change = async {
+        // The start has read the configuration when it writes its files.
+        let conf = site.0.server().expect("it has one").data_dir.join("postgresql.conf");
+        std::fs::remove_file(&conf).expect("it is there");
+        while !conf.exists() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        let versions = &mut site.0.seen.borrow_mut().versions;
+        (versions.dynamic, versions.applied) = (Some(2), Some(2));
+    };
+    let (started, ()) = tokio::join!(execute(site.0.clone(), start), change);
+    started.expect("it starts");
+    assert_eq!(site.0.seen.borrow().versions.applied, Some(1), "it is to be written again");
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
+
+/// A guard may have stopped it while the daemon was away: that is no fault of the cluster that is being made.
+#[actix::test]
+async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
+    let Some(place) = Place::new() else { return };
+    // These lines go on with the section `authentication`.
+    let more = "    rewind: {username: mender, password: c-secret}\n";
+    let mut site = Real::new(place.dir.path(), more).await;
+    let (epoch, start) = (site.epoch(), primary(&site));
+    for operation in [
+        Operation::ArmGuard { epoch },
+        Operation::CreateCluster { method: "initdb".into() },
+        start,
+        stop(StopMode::Immediate),
+        Operation::CreateRoles,
+    ] {
+        must(&mut site, operation).await;
+    }
+    let server = site.0.server().expect("it has one");
+    let roles = "SELECT count(*) FROM pg_catalog.pg_roles WHERE rolname IN ('rep', 'mender')";
+    assert_eq!(sql(&server, roles).await.as_deref(), Some("2"));
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
+
+/// PostgreSQL asks the archive before it accepts a connection: after a full stop no node could lead.
+/// Source: zalando/spilo#723, wal-g/wal-g#1198.
+#[actix::test]
+async fn a_standby_starts_though_its_restore_command_hangs() {
+    let Some(place) = Place::new() else { return };
+    let more = "  recovery_conf: {restore_command: 'exec sleep 600'}\n";
+    let mut site = created(place.dir.path(), more).await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    must(&mut site, standby()).await;
+    let server = site.0.server().expect("it has one");
+    assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
+    site.0.seen.borrow_mut().node_state = Some(State::Following);
+    let comes_back = async {
+        while site.0.seen.borrow().settings.lacks_archive {
+            if let Some(sql) = &mut site.0.seen.borrow_mut().server.sql {
+                sql.replication_state = Some("streaming".into());
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(LONG, comes_back).await.expect("the command comes back once it streams");
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
+
+/// `timeout -s KILL` ends it so, and PostgreSQL ends then. Once the leader was gone no standby started again, and
+/// no member could lead.
+#[actix::test]
+async fn a_standby_starts_though_its_restore_command_is_killed() {
+    let Some(place) = Place::new() else { return };
+    let more = "  recovery_conf: {restore_command: 'kill -9 $$'}\n";
+    let mut site = created(place.dir.path(), more).await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    must(&mut site, standby()).await;
+    let server = site.0.server().expect("it has one");
+    assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
+    must(&mut site, stop(StopMode::Fast)).await;
+}
+
+/// The daemon was started anew while its leader recovered: the leader counted as writing.
+#[actix::test]
+async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
+    let Some(place) = Place::new() else { return };
+    let mut site = created(place.dir.path(), "").await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    let server = site.0.server().expect("it has one");
+    let stuck = place.dir.path().join("stuck");
+    std::fs::write(&stuck, "").expect("write");
+    let mut files = config_files::files(&site.0, &server, None).await.expect("files");
+    files.signal = Signal::Recovery;
+    files.postgresql_conf.get_or_insert_default().push_str(&format!(
+        "restore_command = 'while test -e {}; do sleep 0.1; done; false'\n",
+        stuck.display()
+    ));
+    server.start(&files, LONG, Ready::LeaseStatus).await.expect("it recovers");
+    let start = primary(&site);
+    let early = tokio::time::timeout(Duration::from_secs(2), site.execute(start.clone())).await;
+    assert!(early.is_err(), "it does not accept writes: {early:?}");
+    std::fs::remove_file(&stuck).expect("it was there");
+    must(&mut site, start).await;
+    sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
+}
+
+/// A copy that may have taken hours was thrown away for that, and made anew while the port was in use.
+#[actix::test]
+async fn a_port_in_use_is_no_fault_of_the_data() {
+    let Some(place) = Place::new() else { return };
+    // The reason is in the collector's file then.
+    let more = "  parameters: {logging_collector: 'on'}\n";
+    let mut site = created(place.dir.path(), more).await;
+    must(&mut site, stop(StopMode::Fast)).await;
+    must(&mut site, Operation::ExamineCopy).await; // of the end before nothing is asked
+    let port = site.0.postgresql().expect("its section").port;
+    let taken = TcpListener::bind(("127.0.0.1", port)).expect("it is free");
+    let refused = site.execute(standby()).await.expect_err("the port is in use");
+    assert!(refused.says("FATAL"), "PostgreSQL's own words: {refused}");
+    let found = must(&mut site, Operation::ExamineCopy).await;
+    assert_eq!(found, Report::Examined(StartFault::Elsewhere));
+    drop(taken);
+    must(&mut site, standby()).await;
+    must(&mut site, stop(StopMode::Immediate)).await;
+}
