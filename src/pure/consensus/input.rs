@@ -1,4 +1,4 @@
-//! The way of each input to the parts that it concerns; the work that it makes due follows.
+//! Dispatches each input to the components that handle it, then runs any work that has become due.
 use raft::eraftpb::{Message, MessageType};
 
 use super::context::Context;
@@ -20,7 +20,7 @@ use crate::problem::{Problem, problem};
 use crate::shared::Shared;
 
 impl Consensus {
-    /// One thing happened. What is to be done comes back in order, behind [`Step::persist`].
+    /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {
         self.clock.now = self.clock.now.max(now);
         if self.out.is_halted() {
@@ -112,7 +112,8 @@ impl Consensus {
             return self.out.push(Output::Receipt { ticket, outcome });
         }
         if let Err(why) = self.agreed.cluster().check_known(&command) {
-            // Where the log has not come yet nothing is known of the members: it is proposed again.
+            // A node that has not received the log yet knows nothing about the members, so the
+            // proposal is retried.
             let is_final = self.agreed.cluster().members.contains_key(&self.own.id);
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
@@ -130,7 +131,8 @@ impl Consensus {
         }
     }
 
-    /// Announced at once: an arbiter that does not know would make us a voter again.
+    /// Requests demotion to learner. The request is announced immediately, because an arbiter that
+    /// is unaware of it would promote this node again.
     fn give_up_vote(&mut self, ticket: u64) {
         self.requests.give_up_vote(ticket);
         let own = self.gossip.set_leaving();
@@ -141,7 +143,8 @@ impl Consensus {
         }
     }
 
-    /// raft-rs gives up after an election timeout, and this node stays the arbiter.
+    /// Transfers Raft leadership to `to`. If the transfer does not complete within an election
+    /// timeout, raft-rs aborts it and this node remains the arbiter.
     fn move_arbiter(&mut self, to: RaftId) {
         let ctx = context_of!(self);
         if let Some(arbiter) = &mut self.arbiter {
@@ -149,8 +152,9 @@ impl Consensus {
         }
     }
 
-    /// A message for a node that was at this address before, under an id that is no more, is not
-    /// for us: taken for an invitation it would keep a node outside for ever.
+    /// Handles a Raft message. A message addressed to a node that previously used this address
+    /// under another ID is dropped. Treating it as an invitation would keep this node out of the
+    /// cluster forever.
     fn raft_message(&mut self, from: RaftId, message: Message) {
         if message.to != self.own.id || self.cluster().removed.contains(&from) {
             return;
@@ -187,10 +191,13 @@ impl Consensus {
         }
     }
 
-    /// Two clusters would go on beside each other. A member that was recovered proves it by its key, and one
-    /// that was restored by that of its snapshot, which a member has signed. Where that member is not known
-    /// any more, it counts at the address of a member or a partner, and ends no node that is of use, as
-    /// any process that knows the password may say it there.
+    /// Handles a report that another cluster has superseded this one. Ignoring the report would
+    /// leave two clusters running.
+    ///
+    /// A recovered member authenticates the report with its key. A restored member uses the key of
+    /// its snapshot, which a member has signed. If that member is no longer known, the report is
+    /// accepted only from the address of a member or partner. It then does not halt a node that is
+    /// in service, because any process that knows the password could send it from that address.
     fn left_behind(&mut self, addr: &str, member: Option<RaftId>, reason: &Problem) {
         let ctx = context_of!(self);
         let member = member.and_then(|id| ctx.cluster.members.get(&id));
@@ -216,8 +223,9 @@ impl Consensus {
         self.out.note_once(ConsensusEvent::MessageRejected { rejection });
     }
 
-    /// Two nodes with one id would give its vote twice, and renew one lease: two could lead. The one at the address
-    /// that the log names goes on.
+    /// Handles the discovery of another node with this node's ID. Two such nodes would vote twice
+    /// and renew the same lease, so both could become primary. Only the node at the address
+    /// recorded in the Raft log continues.
     fn copied(&mut self, reason: &Problem) {
         let ctx = context_of!(self);
         let known = ctx.cluster.members.get(&ctx.own.id);
@@ -226,7 +234,8 @@ impl Consensus {
         }
     }
 
-    /// This node leads, hears a majority, or has promised a leader without one to wait.
+    /// Returns true if this node holds a live lease, can reach a majority, or has an active
+    /// failsafe promise to a leader without a majority.
     fn is_of_use(&self) -> bool {
         let now = self.clock.now;
         let has_quorum = self.raft.has_quorum(now, self.ttl_ms());
@@ -244,7 +253,7 @@ impl Consensus {
                 self.renewal(from, Renewal { epoch, serial, nonce });
             }
             PeerMessage::RenewAck { epoch, serial, applied, nonce, ttl_ms } => {
-                // It counts only from the node that Raft calls leader in this term.
+                // Only an acknowledgment from the Raft leader of the current term is accepted.
                 if self.raft.group().is_some_and(|group| group.leader() == from) {
                     let renewal = Renewal { epoch, serial, nonce };
                     self.renewal_answered(&Ack { renewal, applied, ttl_ms });

@@ -1,10 +1,10 @@
-//! The ends of a node's consensus: [`Input`], [`Output`], and the [`Step`] that keeps outputs from
-//! leaving before the writes that they depend on are durable.
+//! The interface of a node's consensus state machine: [`Input`], [`Output`], and the [`Step`] that
+//! withholds outputs until the writes they depend on are durable.
 //!
-//! Invariant: a founding record is durable before any output of its step leaves. Outputs are
-//! private to the step, and [`Step::persist`] is the only way to them. The log is written without
-//! waiting: [`Output::Write`] is answered by [`Input::Persisted`], and `group` keeps back what
-//! depends on it.
+//! Invariant: a founding record is durable before any output of its step is released. Outputs are
+//! private to the step and can be obtained only through [`Step::persist`]. The Raft log is written
+//! asynchronously: [`Output::Write`] is acknowledged by [`Input::Persisted`], and `group` holds
+//! back the messages that depend on the write.
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
@@ -20,124 +20,132 @@ use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
-/// Limit in ms for one attempt to put a command into the log; then it is proposed again.
+/// Timeout in ms for one attempt to commit a command. After it expires, the command is proposed
+/// again.
 pub const PROPOSE_MS_MAX: Millis = 1_500;
 
-/// The start of a node's consensus.
+/// The startup options of a node's consensus state machine.
 pub struct Options {
-    /// Drawn once for each state directory.
+    /// The Raft ID, generated once per state directory.
     pub id: RaftId,
-    /// This node, as the others shall know it.
+    /// This node's member record, as advertised to the other nodes.
     pub member: Member,
-    /// Configured raft addresses of the others.
+    /// The configured Raft addresses of the other nodes.
     pub partners: Vec<String>,
-    /// Members beyond this number stay learners; at least 1.
+    /// The maximum number of voters, at least 1. Additional members remain learners.
     pub voters_max: usize,
-    /// The ttl in ms that counts before there is a configuration (from `bootstrap.dcs`).
+    /// The ttl in ms that applies until the cluster has a configuration (from `bootstrap.dcs`).
     pub ttl_ms: Millis,
-    /// Randomness, as a value.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// As it was on disk; the default if there was none.
+    /// The founding record read from disk, or the default if there was none.
     pub founding_record: FoundingRecord,
-    /// The log as it was on disk; `None`: this node was never in a group.
+    /// The Raft log read from disk, or `None` if this node has never been in a Raft group.
     pub log: Option<MemoryLog>,
-    /// The node's own clock, in ms.
+    /// The current time on this node's clock, in ms.
     pub now: Millis,
 }
 
-/// Every input of a node's consensus.
+/// An input to a node's consensus state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// About [`Consensus::tick_every`](super::Consensus::tick_every) has passed.
+    /// Approximately [`Consensus::tick_every`](super::Consensus::tick_every) has elapsed.
     Tick,
-    /// A peer's greeting arrived or changed; we are connected to it.
+    /// A connected peer's handshake data arrived or changed.
     Greeted(Greeting),
     /// The last connection to a node was lost.
     Gone { id: RaftId },
-    /// Another node answers at an address that is dialled, and one of the two refused the other.
+    /// A node responded at a dialed address, but one side refused the other.
     Refused { addr: String, reason: Problem },
-    /// The node at an address says that its cluster goes on in place of ours, by the operator's word; the
-    /// reason says what to do. `member`: the one whose key it has proved, or that has signed the snapshot with
-    /// which it began.
+    /// The node at `addr` reports that an operator made its cluster supersede this one. `reason`
+    /// explains what to do. `member` is the member whose key the node authenticated with, or the
+    /// member that signed the snapshot it started from.
     LeftBehind { addr: String, member: Option<RaftId>, reason: Problem },
-    /// Another node runs with our id and our key: one of the two machines was copied with its state directory.
+    /// Another node is running with this node's ID and key, because a machine was cloned together
+    /// with its state directory.
     Copied { reason: Problem },
-    /// A message of raft-rs; its sender is confirmed.
+    /// A raft-rs message from an authenticated sender.
     Raft { from: RaftId, message: Box<Message> },
-    /// A message beside raft-rs's own. Its sender is confirmed, or the message is one that a node
-    /// without membership may send.
+    /// A peer message outside the raft-rs protocol. The sender is authenticated, unless non-members
+    /// may send this kind of message.
     Peer { from: RaftId, message: PeerMessage },
-    /// The write of this number, and all before it, are durable.
+    /// Write `number` and all earlier writes are durable.
     Persisted { number: u64 },
-    /// The latest facts about this node itself.
+    /// The latest facts about this node.
     Local(Box<Facts>),
-    /// Put a command into the log; answered by a receipt with this ticket.
+    /// Proposes a command. The result is an [`Output::Receipt`] with this ticket.
     Propose { ticket: u64, command: Command },
-    /// Ask a member for facts that are fresh; they come with the next view.
+    /// Requests fresh facts from a member. They arrive with the next view.
     AskMember { id: RaftId },
-    /// Make this node a learner before it stops; answered by a receipt with this ticket.
+    /// Demotes this node to a learner before it stops. The result is an [`Output::Receipt`] with
+    /// this ticket.
     GiveUpVote { ticket: u64 },
-    /// This voter is to be the arbiter in place of this node; the view shows whether it is.
+    /// Transfers the arbiter role from this node to the voter `to`. The view shows whether the
+    /// transfer succeeded.
     MoveArbiter { to: RaftId },
-    /// The operator says that no member goes back to the version before: this node tells its key now.
+    /// The operator has confirmed that no member will be downgraded, so this node now publishes its
+    /// key.
     EndUpgrade,
-    /// The operator says that a member answers at another address than the log has.
+    /// The operator reports that a member's address differs from the one in the Raft log.
     MemberMoved { id: RaftId, addr: String },
 }
 
-/// A duty of the host; they are done in order.
+/// An effect for the host to perform. Effects are performed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Send a message of raft-rs. Precondition: all that it depends on is durable; raft-rs bears
-    /// its loss.
+    /// Sends a raft-rs message. Everything that the message depends on is already durable. raft-rs
+    /// tolerates its loss.
     SendRaft { addr: String, message: Box<Message> },
-    /// Send a message beside raft-rs's own; its loss does no harm, because it is repeated.
+    /// Sends a peer message outside the raft-rs protocol. Its loss is harmless because it is
+    /// repeated.
     SendPeer { addr: String, message: PeerMessage },
-    /// Make this durable, after all earlier writes; then [`Input::Persisted`] with its number,
-    /// unless that is 0. A failure ends the process.
+    /// Persists this write after all earlier writes, then reports [`Input::Persisted`] with its
+    /// number, unless the number is 0. A failure terminates the process.
     Write(LogWrite),
-    /// Make this founding record durable, after all earlier writes and before all later ones. Nothing
-    /// waits for it: after a crash before that the earlier record holds.
+    /// Persists this founding record after all earlier writes and before all later ones. Nothing
+    /// waits for it. If the node crashes first, the previous record applies.
     Record(Box<FoundingRecord>),
-    /// The time until which PostgreSQL may write under this lease, earlier or later than before;
-    /// `None`: not at all. Where the guard is bound to it, [`Consensus::guard_is_bound`] is called.
+    /// The time until which PostgreSQL may accept writes under this lease, or `None` if it may not
+    /// accept any. The deadline can move in either direction. Once the guard enforces it, the host
+    /// calls [`Consensus::guard_is_bound`].
     ///
     /// [`Consensus::guard_is_bound`]: super::Consensus::guard_is_bound
     Deadline { epoch: u64, deadline: Option<Millis> },
-    /// The answer to the proposal or request of this ticket; once, or never. After an error it is in no log and never
-    /// will be: it can be proposed again.
+    /// The result of the proposal or request with this ticket, delivered at most once. After an
+    /// error the proposal is not in any log and never will be, so it can be retried.
     Receipt { ticket: u64, outcome: Result<Outcome, Problem> },
-    /// Ask PostgreSQL now and come back with facts that carry this round.
+    /// Queries PostgreSQL now and reports facts tagged with this round.
     AskFresh { round: u64 },
-    /// Our greeting changed.
+    /// This node's handshake data changed.
     Greeting(FoundingStatus),
-    /// Addresses to keep connections to, all of them.
+    /// The complete list of addresses to stay connected to.
     Targets(Vec<String>),
-    /// Whose key is whose from now on. Connections whose other end it refuses are ended.
+    /// The new mapping of members to keys. Connections to peers that it rejects are closed.
     Keys(KnownKeys),
-    /// The view changed in a way that may be waited for.
+    /// The view changed in a way that a waiter may need to see.
     Changed,
-    /// An event for the log, which prints its `Display`; code that depends on it matches the value.
+    /// An event to log through its `Display` implementation. Code that depends on an event matches
+    /// on the value.
     Event(ConsensusEvent),
-    /// An entry or a snapshot that this version does not know, or another node runs under our name:
-    /// nothing is applied any more, and the process must end with this sentence. Its guard ends
-    /// PostgreSQL with the lease.
+    /// The process must exit with this message, and no further entries are applied. The cause is an
+    /// entry or snapshot unknown to this version, or another node running under this node's name.
+    /// The guard stops PostgreSQL when the lease expires.
     Halt(String),
 }
 
-/// A proposal as it stands in a log entry.
+/// A proposal as stored in a Raft log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
-    /// The member that proposed it.
+    /// The member that made the proposal.
     pub origin: RaftId,
-    /// Ticket of the receipt at the origin; 0: none is waited for.
+    /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
     pub ticket: u64,
     /// The command to apply.
     pub command: Command,
 }
 
-/// The outcome of one input.
+/// The result of handling one input.
 #[must_use = "a founding record that is not written down must not have been given"]
 #[derive(Debug)]
 pub struct Step {
@@ -146,11 +154,11 @@ pub struct Step {
 }
 
 impl Step {
-    /// The only way to the outputs: first the founding record, if it changed, is made durable by
-    /// `write`.
+    /// Persists the founding record with `write` if it changed, then returns the outputs. This is
+    /// the only way to obtain them.
     ///
     /// # Errors
-    /// Those of `write`; then there are no outputs.
+    /// Returns the error of `write`, in which case the outputs are discarded.
     pub fn persist<E>(
         self,
         write: impl FnOnce(FoundingRecord) -> Result<(), E>,
@@ -164,12 +172,13 @@ impl Step {
 #[derive(Default)]
 pub struct Outbox {
     record: Option<Box<FoundingRecord>>,
-    /// A record that nothing waits for.
+    /// A record to persist asynchronously.
     record_later: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
-    /// The last event of a kind that is noted once, however often it repeats itself.
+    /// The last event passed to the deduplicating method, used to suppress repeats.
     last_repeatable: Option<ConsensusEvent>,
-    /// An entry or a snapshot is not known to this version, and nothing is done any more.
+    /// Whether processing has stopped, for example because of an entry or snapshot unknown to this
+    /// version.
     halted: bool,
 }
 
@@ -182,12 +191,14 @@ impl Outbox {
         self.outputs.push(output);
     }
 
-    /// Durable before any output of this step, whichever came first.
+    /// Schedules `record` to be persisted before any output of this step, including outputs queued
+    /// earlier.
     pub fn keep(&mut self, record: FoundingRecord) {
         self.record = Some(record.into());
     }
 
-    /// Durable some time after this step: one that forgets something which no longer counts.
+    /// Schedules `record` to be persisted some time after this step. Use this only for a record
+    /// that drops obsolete data.
     pub fn keep_later(&mut self, record: FoundingRecord) {
         self.record_later = Some(record.into());
     }
@@ -200,7 +211,7 @@ impl Outbox {
         self.push(Output::Event(event));
     }
 
-    /// An event that repeats itself is noted once.
+    /// Emits `event` unless it repeats the previous event passed to this method.
     pub fn note_once(&mut self, event: ConsensusEvent) {
         if self.last_repeatable.as_ref() != Some(&event) {
             self.note(event.clone());
@@ -208,7 +219,7 @@ impl Outbox {
         }
     }
 
-    /// Stops for good, with this sentence.
+    /// Halts permanently with the given message.
     pub fn halt(&mut self, sentence: String) {
         self.halted = true;
         self.push(Output::Halt(sentence));
@@ -216,7 +227,7 @@ impl Outbox {
 
     pub fn take(&mut self) -> Step {
         let (record, later) = (self.record.take(), self.record_later.take());
-        // One that is durable before all outputs is the newer one, or the same.
+        // A record that is persisted before the outputs is at least as new as the deferred record.
         let later = later.filter(|_| record.is_none()).map(Output::Record);
         let mut outputs = std::mem::take(&mut self.outputs);
         if let Some(later) = later {
@@ -230,7 +241,7 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    /// They are collected with every input, and what needs more than a kilobyte is slow to get.
+    /// Outputs are collected for every input, and allocations larger than a kilobyte are slow.
     #[test]
     fn the_first_four_outputs_fit_into_a_kilobyte() {
         let bytes = 4 * size_of::<Output>();

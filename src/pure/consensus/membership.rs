@@ -1,5 +1,5 @@
-//! The votes of the members: the arbiter promotes, demotes and removes, one simple change at a
-//! time.
+//! Manages Raft membership. The arbiter promotes, demotes and removes members, one simple change at
+//! a time.
 pub(crate) mod admission;
 pub mod founding;
 pub mod founding_record;
@@ -24,18 +24,19 @@ use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use removal::carry_out_removal;
 
-/// Time between two steps of housekeeping.
+/// The interval in ms between maintenance steps.
 const STEP_MS: Millis = 300;
-/// A lease this young is left alone by changes of the arbiter.
+/// The minimum interval in ms between automatic transfers of the arbiter role.
 const TRANSFER_REST_MS: Millis = 3000;
 
-/// The arbiter's care for the group.
+/// The arbiter's state for managing the membership of the Raft group.
 pub struct Membership {
     transfer_at: Millis,
     step_at: Millis,
-    /// Members that asked to give up their vote, and when it could not yet be spared.
+    /// Members that asked to give up their vote but could not be demoted yet, with the time of the
+    /// request.
     leaving: BTreeMap<RaftId, Millis>,
-    /// Voters that do not answer, and since when.
+    /// Unresponsive voters, with the time at which each was first found unresponsive.
     silent: BTreeMap<RaftId, Millis>,
     /// The members that this node and the other voters reach.
     pub(super) reach: Reach,
@@ -43,20 +44,20 @@ pub struct Membership {
     rerouted_at: Option<Millis>,
 }
 
-/// The parts that a step of housekeeping may read and change.
+/// The components that a maintenance step may read and modify.
 pub struct Tools<'a> {
-    /// The group that is changed.
+    /// The Raft group to change.
     pub raft: &'a mut Raft,
-    /// The members that are there.
+    /// The reachability and facts of the members.
     pub gossip: &'a Gossip,
-    /// The rounds by which those that remain are asked.
+    /// The source of contexts for the rounds that check the remaining voters.
     pub lease: &'a mut lease::Arbiter,
-    /// For the log.
+    /// The destination of log events.
     pub out: &'a mut Outbox,
 }
 
 impl Membership {
-    /// Of an arbiter from now on.
+    /// Creates the state for a node that became the arbiter at `now`.
     pub fn new(now: Millis) -> Membership {
         Membership {
             transfer_at: now,
@@ -68,7 +69,7 @@ impl Membership {
         }
     }
 
-    /// A member asks to become a learner, because it is about to stop.
+    /// Handles a request from a member that is about to stop and wants to become a learner.
     pub fn asked_to_leave(&mut self, ctx: &Context, tools: &mut Tools, id: RaftId) {
         let voters = tools.raft.voters();
         if !ctx.role.is_arbiter || tools.raft.is_busy() || voters.len() < 2 || !voters.contains(&id)
@@ -84,7 +85,8 @@ impl Membership {
         }
     }
 
-    /// Those that remain must answer after the request; it is looked at again with every answer.
+    /// Starts a round that the remaining voters must respond to. Only responses after the request
+    /// are valid, and the request is reevaluated with each response.
     fn ask_who_remains(&mut self, ctx: &Context, tools: &mut Tools, id: RaftId) {
         if self.leaving.contains_key(&id) {
             return;
@@ -103,9 +105,11 @@ impl Membership {
         waiting.into_iter().for_each(|id| self.asked_to_leave(ctx, tools, id));
     }
 
-    /// The other voters that answer are a majority of those that would be left. Else the vote is
-    /// kept: with a voter that never comes back (its state directory is lost), a node that stops
-    /// would leave a group behind that can decide nothing any more, not even to take it back.
+    /// Returns true if the responsive voters would still be a majority without `id`.
+    ///
+    /// Otherwise `id` keeps its vote. If another voter never returns (its state directory is lost),
+    /// the stopping node would leave behind a group that cannot commit anything, not even that
+    /// node's promotion.
     fn can_spare(&self, ctx: &Context, gossip: &Gossip, id: RaftId, voters: &[RaftId]) -> bool {
         let others = || voters.iter().filter(|other| **other != id);
         let since = self.leaving.get(&id).copied();
@@ -116,8 +120,8 @@ impl Membership {
         others().filter(|other| answers(other)).count() * 2 > others().count()
     }
 
-    /// Housekeeping, after everything that happens, a step at a time; `holds`: our own lease is
-    /// alive.
+    /// Performs at most one step of membership maintenance. Called after every input. `holds` is
+    /// true if this node holds a live lease.
     pub fn keep(&mut self, ctx: &Context, tools: &mut Tools, holds: bool) {
         self.check_leave_requests(ctx, tools);
         self.note_silence(ctx, tools);
@@ -153,9 +157,9 @@ impl Membership {
         }
     }
 
-    /// A dead voter that stands in the way of the next failure becomes a learner: one of an even
-    /// number only raises the majority, and one of the most that are allowed keeps a live member
-    /// from voting. It votes again when it is back.
+    /// Demotes a dead voter that reduces fault tolerance. With an even number of voters, it only
+    /// raises the majority. With the maximum number of voters, it keeps a live member from voting.
+    /// It is promoted again when it returns.
     fn demote_dead_voter(&self, ctx: &Context, tools: &mut Tools) -> bool {
         let after = ctx.dynamic.dead_voter_timeout_ms;
         let dead = self.silent.iter().find(|(_, since)| ctx.now >= **since + after);
@@ -174,12 +178,13 @@ impl Membership {
         true
     }
 
-    /// A voter that is to have no vote loses it, one at a time.
+    /// Demotes one voter that is not supposed to have a vote.
     fn demote_by_order(&mut self, ctx: &Context, tools: &mut Tools) -> bool {
         match votes::superfluous(ctx, tools.raft, tools.gossip) {
             None => false,
             Some(id) if id == ctx.own.id => {
-                // While one is tried nothing is proposed: after one that failed there is time for that.
+                // Proposals are dropped during a transfer, so leave time for them after a failed
+                // attempt.
                 if self.has_rested(ctx) {
                     self.hand_arbitration_over(ctx, tools);
                 }
@@ -192,7 +197,7 @@ impl Membership {
         }
     }
 
-    /// The last transfer was a while ago.
+    /// Returns true if enough time has passed since the last transfer.
     fn has_rested(&self, ctx: &Context) -> bool {
         ctx.now >= self.transfer_at + TRANSFER_REST_MS
     }
@@ -215,8 +220,9 @@ impl Membership {
         self.hand_over_to(ctx, tools.raft, to);
     }
 
-    /// The holder's death should not also cost an election: another voter arbitrates, if it can.
-    /// A voter with a failed link is not chosen, because it would transfer leadership back.
+    /// Moves the arbiter role from the lease holder to another voter if possible, so that a failure
+    /// of the holder does not also require an election. A voter with a failed link is not chosen,
+    /// because it would transfer leadership back.
     fn transfer_away_from_holder(&mut self, ctx: &Context, tools: &mut Tools) {
         let lease = ctx.cluster.lease.as_ref();
         let leads = lease.is_some_and(|l| l.holder == ctx.own.id && l.purpose == Purpose::Lead);
@@ -226,7 +232,7 @@ impl Membership {
         }
     }
 
-    /// Our own log cannot be written: another must decide.
+    /// Transfers leadership, and later steps down, if this node cannot write its Raft log.
     fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut Tools) {
         let Some(since) = tools.raft.stuck_since() else { return };
         let bound = ctx.stuck_ms();
@@ -240,7 +246,8 @@ impl Membership {
         }
     }
 
-    /// The operator has chosen another arbiter, and it is left where it is for a while.
+    /// Transfers the arbiter role to `to` and restarts the interval between automatic transfers.
+    /// Used when the operator chooses an arbiter.
     pub fn hand_over_to(&mut self, ctx: &Context, raft: &mut Raft, to: RaftId) {
         if !ctx.role.is_settled || raft.is_busy() || !raft.voters().contains(&to) {
             return;
@@ -263,8 +270,8 @@ impl Membership {
     }
 }
 
-/// Returns the best other voter that has the whole log and `is_suitable`. A witness is preferred,
-/// and the lease holder comes last.
+/// Returns the best other voter that has the complete log and satisfies `is_suitable`. A witness is
+/// preferred, and the lease holder is the last choice.
 fn successor(ctx: &Context, tools: &Tools, is_suitable: impl Fn(RaftId) -> bool) -> Option<RaftId> {
     let (gossip, group) = (tools.gossip, tools.raft.group()?);
     let last = group.log().last().0;
@@ -283,7 +290,7 @@ fn successor(ctx: &Context, tools: &Tools, is_suitable: impl Fn(RaftId) -> bool)
         })
 }
 
-/// A member whose state directory is gone came back under a new id: its former self goes.
+/// Removes the old ID of a member that lost its state directory and rejoined under a new ID.
 fn remove_forgotten(ctx: &Context, tools: &mut Tools) -> bool {
     let gossip = tools.gossip;
     let Some(group) = tools.raft.group() else { return false };
@@ -302,7 +309,7 @@ fn remove_forgotten(ctx: &Context, tools: &mut Tools) -> bool {
     true
 }
 
-/// Another id answers under this one's name and address.
+/// Returns true if `id` is disconnected and another reachable ID has taken over its name.
 fn is_forgotten(ctx: &Context, gossip: &Gossip, id: RaftId) -> bool {
     let Some(member) = ctx.cluster.members.get(&id) else { return true };
     !gossip.is_connected(id)

@@ -1,4 +1,4 @@
-//! Messages between nodes beside Raft's own. JSON on the wire.
+//! Peer messages outside the Raft protocol, serialized as JSON.
 mod hello;
 mod link;
 
@@ -16,16 +16,16 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{ClusterState, Member};
 use crate::shared::Shared;
 
-/// Members by their ids.
+/// An address book of members, keyed by Raft ID.
 pub type Book = BTreeMap<RaftId, Named>;
 
-/// A member as another one names it.
+/// An address book entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Named {
-    /// By its raft address alone: the log names no key of it.
+    /// Only the Raft address, used if the Raft log has no key for the member.
     At(String),
-    /// By its raft address and its key.
+    /// The Raft address and the key.
     Known { addr: String, key: NodeKey },
 }
 
@@ -54,7 +54,7 @@ impl From<&Member> for Named {
     }
 }
 
-/// One message between two nodes. Losing any of them does no harm: all are repeated.
+/// A message between two nodes. All messages are repeated, so losing one is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerMessage {
@@ -62,117 +62,122 @@ pub enum PeerMessage {
     Facts(Shared<Facts>),
     /// The holder asks the arbiter to extend the lease.
     Renew {
-        /// The lease that is renewed.
+        /// The epoch of the lease to renew.
         epoch: u64,
-        /// Number of the renewal, counted by the holder's process from 1.
+        /// The sequence number of the renewal within the holder's process, starting at 1.
         serial: u64,
-        /// The secret that the answer must return.
+        /// The secret that the response must echo.
         #[serde(default)]
         nonce: Nonce,
     },
-    /// A majority confirmed the arbiter in a round that began after this renewal arrived.
+    /// Acknowledges a renewal: a majority confirmed the arbiter in a round that started after the
+    /// renewal arrived.
     RenewAck {
-        /// The renewed lease.
+        /// The epoch of the renewed lease.
         epoch: u64,
-        /// Number of the answered renewal.
+        /// The sequence number of the acknowledged renewal.
         serial: u64,
-        /// Index that the arbiter has applied; the holder does not lead on less
-        /// ([`Held::caught_up_at`]).
+        /// The arbiter's applied index. The holder does not act as leader before it has applied
+        /// this index ([`Held::caught_up_at`]).
         ///
         /// [`Held::caught_up_at`]: super::lease::Held::caught_up_at
         #[serde(default)]
         applied: u64,
-        /// The nonce of that renewal.
+        /// The nonce of the acknowledged renewal.
         #[serde(default)]
         nonce: Nonce,
-        /// The longest ttl in ms that this answer speaks for, by what the arbiter has applied;
-        /// `None` from an older version.
+        /// The longest ttl in ms for which this acknowledgment is valid, according to the arbiter's
+        /// applied state. `None` if the sender runs an older version.
         #[serde(default)]
         ttl_ms: Option<u64>,
     },
-    /// The holder, which no arbiter answers, asks every member that could lead to wait meanwhile.
+    /// A holder that cannot reach an arbiter asks each candidate to promise not to become leader.
     Promise {
-        /// The lease that goes on.
+        /// The epoch of the lease to extend.
         epoch: u64,
-        /// Number of the renewal.
+        /// The sequence number of the renewal.
         serial: u64,
-        /// The secret that the answer must return.
+        /// The secret that the response must echo.
         nonce: Nonce,
-        /// The time in ms for which the answer counts.
+        /// The requested duration of the promise, in ms.
         ttl_ms: u64,
     },
-    /// The sender takes up no other lease for this time from the arrival of that request.
+    /// The sender promises not to use another lease for `ttl_ms` from the arrival of the request.
     Promised {
-        /// The lease that goes on.
+        /// The epoch of the lease to extend.
         epoch: u64,
-        /// Number of the answered renewal.
+        /// The sequence number of the renewal in the request.
         serial: u64,
-        /// The nonce of that renewal.
+        /// The nonce of the renewal in the request.
         nonce: Nonce,
-        /// The time in ms that was promised.
+        /// The promised duration, in ms.
         ttl_ms: u64,
     },
-    /// The arbiter wants facts that are fresh.
+    /// The arbiter requests fresh facts.
     Ask {
-        /// Number of the round, to be returned in [`Facts::round`].
+        /// The number of the round, to be returned in [`Facts::round`].
         round: u64,
     },
-    /// A node outside asks to be let in; a member passes it on to the arbiter.
+    /// A non-member requests to join. A member that receives the request forwards it to the
+    /// arbiter.
     Join {
-        /// The node's Raft id.
+        /// The node's Raft ID.
         id: RaftId,
-        /// The node's description, without its key: the receiver may be of a version that knows none.
+        /// The node's member record. The key is omitted because the receiver may run a version
+        /// without keys.
         member: Box<Member>,
         /// The node's key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         key: Option<NodeKey>,
-        /// The key of the token by which it joins; `None`: the password let it in.
+        /// The key of the join token, or `None` if the node authenticated with the password.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<NodeKey>,
     },
-    /// The arbiter's answer to a node that cannot be let in.
+    /// The arbiter's response to a node that cannot be admitted.
     JoinRefused {
-        /// The reason, with the way out.
+        /// The reason and the remedy.
         reason: String,
-        /// A node of that name runs elsewhere.
+        /// Whether a node with the same name is already running.
         #[serde(default)]
         is_running: bool,
     },
-    /// A node that is about to stop asks to be made a learner.
+    /// A node that is about to stop requests demotion to learner.
     Leave {
-        /// The node's Raft id.
+        /// The node's Raft ID.
         id: RaftId,
     },
-    /// "May I found the cluster?" Answered by a promise, given once.
+    /// Requests a vote to form the cluster. Each node gives this vote only once.
     FoundingVoteRequest {
-        /// The node that wants to found.
+        /// The node that wants to form the cluster.
         founder: RaftId,
-        /// The address at which it dials the receiver; `None` from an older version.
+        /// The address at which the founder dials the receiver. `None` if the sender runs an older
+        /// version.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         at: Option<String>,
     },
-    /// The promise of the node `id` to this founder.
+    /// The vote of the node `id` for `founder`.
     FoundingVote {
-        /// The founder that gets the promise.
+        /// The founder that receives the vote.
         founder: RaftId,
-        /// The node that gives it.
+        /// The voting node.
         id: RaftId,
-        /// Its description, for the first configuration, without its key; in a box, as it is larger than all others.
+        /// The voting node's member record for the initial configuration, without its key. It is
+        /// boxed because it is larger than all other variants.
         member: Box<Member>,
-        /// Its key.
+        /// The voting node's key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         key: Option<NodeKey>,
     },
-    /// The refusal of a promise: another founder has it.
+    /// Refuses a vote because it was given to another founder.
     VotedForAnother {
-        /// The founder that asked.
+        /// The founder that requested the vote.
         founder: RaftId,
-        /// The founder that has the promise.
+        /// The founder that has the vote.
         voted_for: RaftId,
     },
-    /// The founder's conclusion, sent to every first voter.
+    /// The initial configuration, sent by the founder to every initial voter.
     Genesis(Genesis),
-    /// The members that the sender knows.
+    /// The members known to the sender.
     Book(Book),
     /// A test of the links between members, or a report relayed around a failed link.
     Link(LinkMessage),
@@ -186,14 +191,15 @@ impl From<Ack> for PeerMessage {
 }
 
 impl PeerMessage {
-    /// The node `id` asks to be let in.
+    /// Returns a join request for the node `id`.
     pub fn join(id: RaftId, member: Member) -> PeerMessage {
         let key = member.key;
         let member = Box::new(Member { key: None, ..member });
         PeerMessage::Join { id, member, key, token: None }
     }
 
-    /// The same message of the node `from`, which has proved this token: what it says of itself does not count.
+    /// Replaces the token in a join request from `from` with the token that `from` authenticated
+    /// with. The token that a node claims for itself is not trusted.
     pub fn by_token(self, from: RaftId, token: Option<NodeKey>) -> PeerMessage {
         match self {
             PeerMessage::Join { id, member, key, .. } if id == from => {
@@ -203,15 +209,15 @@ impl PeerMessage {
         }
     }
 
-    /// The promise of the node `id` to this founder.
+    /// Returns the vote of the node `id` for `founder`.
     pub fn founding_vote(founder: RaftId, id: RaftId, member: Member) -> PeerMessage {
         let key = member.key;
         let member = Box::new(Member { key: None, ..member });
         PeerMessage::FoundingVote { founder, id, member, key }
     }
 
-    /// True of messages that a node without membership may send: it asks for itself, or the cluster
-    /// is being founded.
+    /// Returns true if a non-member may send this message: its own join request, or a cluster
+    /// formation message.
     pub fn is_of_strangers(&self, from: RaftId) -> bool {
         match self {
             PeerMessage::Join { id, .. } => *id == from,
@@ -219,7 +225,7 @@ impl PeerMessage {
             | PeerMessage::FoundingVote { .. }
             | PeerMessage::VotedForAnother { .. }
             | PeerMessage::Genesis(_) => true,
-            // One that says that the name is taken ends a node that joins.
+            // A refusal that reports a duplicate name would terminate the joining node.
             PeerMessage::JoinRefused { .. }
             | PeerMessage::Facts(_)
             | PeerMessage::Renew { .. }
@@ -234,23 +240,24 @@ impl PeerMessage {
     }
 }
 
-/// The first configuration: written once by the founder, kept by every node that promised.
+/// The initial cluster configuration. The founder writes it once, and every node that voted stores
+/// it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Genesis {
-    /// Drawn by the founder.
+    /// The cluster ID, generated by the founder.
     pub cluster_id: String,
-    /// The first voters, the founder among them.
+    /// The initial voters, including the founder.
     pub voters: Vec<(RaftId, Member)>,
 }
 
 impl Genesis {
-    /// The first state of the cluster, the same on every first voter.
+    /// Returns the initial cluster state, which is identical on every initial voter.
     pub fn cluster(&self) -> ClusterState {
         let members = self.voters.iter().cloned().collect();
         ClusterState { applied: 1, members, ..ClusterState::default() }
     }
 
-    /// That state as a snapshot at index 1: the log begins behind it.
+    /// Returns the initial state as a snapshot at index 1. The Raft log starts after it.
     pub fn snapshot(&self) -> Snapshot {
         let mut conf = ConfState::default();
         conf.set_voters(self.voters.iter().map(|(id, _)| *id).collect());

@@ -1,4 +1,4 @@
-//! This node's place in the Raft group, once there is one.
+//! This node's participation in the Raft group, once there is one.
 pub(crate) mod encoding;
 pub(crate) mod entry;
 pub mod group;
@@ -17,13 +17,14 @@ use crate::problem::Problem;
 use encoding::{Encoded, encode};
 use group::{Group, LogWrite, Round};
 
-/// One raft-rs node, or none yet, and what was last seen of its leader.
+/// The raft-rs node, if it exists yet, and the last observations of its leader.
 #[derive(Default)]
 pub struct Raft {
     group: Option<Group>,
-    /// The leader when it was last looked at; 0: none.
+    /// The leader at the last check, or 0 if there was none.
     arbiter_seen: RaftId,
-    /// The last instant at which a majority was known to be there, by the own clock; 0: never.
+    /// The last time on this node's clock at which a majority was known to be reachable, or 0 if
+    /// there was none.
     quorum_at: Millis,
 }
 
@@ -36,7 +37,7 @@ impl Raft {
         self.group.as_mut()
     }
 
-    /// False where a round would bring nothing, as after most inputs.
+    /// Returns true if a round would produce any work. This is false after most inputs.
     pub fn is_ready(&self) -> bool {
         self.group.as_ref().is_some_and(Group::is_ready)
     }
@@ -51,17 +52,19 @@ impl Raft {
         }
     }
 
-    /// The voters in force, sorted; none outside a group.
+    /// Returns the current voters in sorted order, or an empty slice if this node is not in a
+    /// group.
     pub fn voters(&self) -> &[RaftId] {
         self.group.as_ref().map(Group::voters).unwrap_or_default()
     }
 
-    /// Another change of the group would be refused now.
+    /// Returns true if a membership change or a leadership transfer is in progress, so that another
+    /// change would be refused.
     pub fn is_busy(&self) -> bool {
         self.group.as_ref().is_some_and(|g| g.has_pending_conf() || g.is_transferring())
     }
 
-    /// Since when the oldest unfinished write waits for the disk.
+    /// Returns the time at which the oldest pending write was issued.
     pub fn stuck_since(&self) -> Option<Millis> {
         self.group.as_ref().and_then(Group::stuck_since)
     }
@@ -70,7 +73,7 @@ impl Raft {
         self.quorum_at
     }
 
-    /// A majority was known to be there within this time before now.
+    /// Returns true if a majority was known to be reachable within the last `ttl_ms`.
     pub fn has_quorum(&self, now: Millis, ttl_ms: Millis) -> bool {
         self.quorum_at != 0 && now < self.quorum_at + ttl_ms
     }
@@ -79,12 +82,12 @@ impl Raft {
         self.group = Some(group);
     }
 
-    /// A majority is known to be there now.
+    /// Records that a majority is reachable at `now`.
     pub fn note_quorum(&mut self, now: Millis) {
         self.quorum_at = now;
     }
 
-    /// True when another leads than at the last call.
+    /// Returns true if the leader has changed since the last call.
     pub fn leader_has_changed(&mut self) -> bool {
         let arbiter = self.role().arbiter;
         std::mem::replace(&mut self.arbiter_seen, arbiter) != arbiter
@@ -97,8 +100,10 @@ impl Raft {
         }
     }
 
+    /// Passes a message to raft-rs.
+    ///
     /// # Errors
-    /// The reason of the rejection; then nothing happened.
+    /// Returns the reason if the message was rejected. The state is then unchanged.
     pub fn step(&mut self, now: Millis, from: RaftId, message: Message) -> Result<(), Problem> {
         let Some(group) = self.group_mut() else { return Ok(()) };
         let led = from == group.leader();
@@ -109,20 +114,21 @@ impl Raft {
         Ok(())
     }
 
-    /// The write of this number is durable; what waited for it may leave.
+    /// Records that write `number` is durable and returns the messages that were waiting for it.
     pub fn persisted(&mut self, number: u64) -> Vec<Message> {
         self.group_mut().map(|group| group.persisted(number)).unwrap_or_default()
     }
 
-    /// Everything that is ready; `None` outside a group.
+    /// Returns all pending work, or `None` if this node is not in a group.
     pub fn round(&mut self, now: Millis) -> Option<Round> {
         self.group.as_mut().map(|group| group.round(now))
     }
 
-    /// Puts a command into the log, by way of the arbiter; returns the term in which it comes there, or never.
+    /// Proposes an entry through the arbiter. Returns the only term in which the entry can be
+    /// appended.
     ///
     /// # Errors
-    /// The reason why it cannot be at the moment.
+    /// Returns the reason why the entry cannot be proposed at the moment.
     pub fn propose(&mut self, entry: Encoded) -> Result<u64, &'static str> {
         let Some(group) = self.group_mut() else {
             return Err("this node is not part of a cluster yet");
@@ -132,8 +138,8 @@ impl Raft {
         accepted.then_some(term).ok_or("no quorum: no arbiter is known at the moment")
     }
 
-    /// Proposes on the own behalf; no receipt is waited for, and a loss is repeated by the caller.
-    /// Nothing that a member could not read.
+    /// Proposes a command in this node's name without waiting for a receipt. The caller repeats a
+    /// lost proposal. A command that some member could not decode is not proposed.
     pub fn put(&mut self, ctx: &Context, command: Command) {
         if ctx.cluster.check_known(&command).is_err() {
             return;
@@ -148,21 +154,21 @@ impl Raft {
         }
     }
 
-    /// Proposes one simple change of the members.
+    /// Proposes one simple membership change.
     pub fn change(&mut self, kind: ConfChangeType, id: RaftId, context: Vec<u8>) {
         if let Some(group) = self.group_mut() {
             group.propose_membership(kind, id, context);
         }
     }
 
-    /// Asks a majority to confirm the own leadership, in a round that begins now.
+    /// Starts a round in which a majority confirms this node's leadership.
     pub fn read_index(&mut self, context: Vec<u8>) {
         if let Some(group) = self.group_mut() {
             group.read_index(context);
         }
     }
 
-    /// A snapshot of the applied state, when the log has grown enough.
+    /// Takes a snapshot of the applied state if the log has grown enough.
     pub fn compact(&mut self, applied: u64, state: impl FnOnce() -> Vec<u8>) -> Option<LogWrite> {
         self.group.as_mut()?.compact(applied, state)
     }
@@ -170,7 +176,7 @@ impl Raft {
 
 #[cfg(test)]
 impl Raft {
-    /// Node 1, before the first election in a group with these voters, counted from 1.
+    /// Returns node 1 before the first election, in a group with the voters `1..=voters`.
     pub fn example(voters: u64) -> Raft {
         use super::message::Genesis;
         use crate::cluster::state::Member;
@@ -207,7 +213,7 @@ mod tests {
         assert!(Raft::example(3).propose(entry).is_err_and(|why| why.contains("no arbiter")));
     }
 
-    /// With most inputs Raft has nothing to do.
+    /// Most inputs give Raft nothing to do.
     #[test]
     fn a_round_is_due_when_it_brings_something() {
         let mut raft = Raft::example(3);
@@ -227,7 +233,7 @@ mod tests {
         assert!(raft.has_quorum(2_999, 2_000) && !raft.has_quorum(3_000, 2_000));
     }
 
-    /// Candidates send messages too, and lead no member.
+    /// Candidates also send messages, although they have no followers.
     #[test]
     fn only_the_known_arbiter_tells_that_a_majority_is_there() {
         let mut raft = Raft::example(3);
@@ -240,7 +246,7 @@ mod tests {
         assert!(raft.has_quorum(1_100, 2_000));
     }
 
-    /// A member of before would stop at it, at each start. Promise P7.
+    /// A member running an older version would halt at that entry on every start (P7).
     #[test]
     fn an_entry_that_a_member_cannot_read_is_not_put_into_the_log() {
         let end = |key| {
@@ -256,7 +262,7 @@ mod tests {
         assert_eq!(end(Some(NodeKey([7; 32]))), end(None) + 1, "an upgrade can be taken back");
     }
 
-    /// It could not write its vote down either. Its write of an entry began at 1 s.
+    /// The node could not persist its vote either. Its pending write started at 1 s.
     #[test]
     fn a_node_that_cannot_write_its_log_stands_for_no_election() {
         let becomes = |now| {

@@ -1,4 +1,4 @@
-//! The view of a node's consensus. The host fills in clocks and disk times.
+//! Builds the view of a node's consensus state. The host fills in clocks and disk timings.
 use super::context::Context;
 use super::lease;
 use super::membership::joining::Joining;
@@ -10,23 +10,23 @@ use crate::cluster::RaftId;
 use crate::cluster::state::Member;
 use crate::view::{LeaseView, PeerView, RaftView, View};
 
-/// The parts that something is shown of.
+/// The components from which the view is built.
 pub struct Shown<'a> {
-    /// Of the last input.
+    /// The context of the last input.
     pub ctx: Context<'a>,
-    /// The time to show it for, in ms of the own clock.
+    /// The time of the view, in ms on this node's clock.
     pub now: Millis,
-    /// This node's place in the group.
+    /// This node's Raft state.
     pub raft: &'a Raft,
-    /// Greetings and facts of the peers.
+    /// The handshake data and facts of the peers.
     pub gossip: &'a Gossip,
     /// Reports of members that only the arbiter reaches.
     pub relayed: &'a Relayed,
-    /// The way into a cluster.
+    /// The progress in forming or joining a cluster.
     pub joining: &'a Joining,
-    /// The lease from below.
+    /// The holder's side of the lease.
     pub holder: &'a lease::Holder,
-    /// The lease from above; `None`: this node is not the arbiter.
+    /// The arbiter's side of the lease, or `None` if this node is not the arbiter.
     pub arbiter: Option<&'a lease::Arbiter>,
 }
 

@@ -1,7 +1,8 @@
-//! The arbiter's stopwatch for changes of the leader.
+//! Measures the phases of a leader change on the arbiter.
 //!
-//! It looks at levels after every input: the lease, the connections, and what the new leader says of
-//! itself. A phase that fell between two arbiters was seen by nobody and stays unknown.
+//! The measurement is level-triggered. After every input it inspects the lease, the connections and
+//! the new leader's facts. A phase that ended while there was no arbiter is not observed and
+//! remains unknown.
 use crate::cluster::failover::phases::{LeaderChange, Phases};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Lease, Purpose};
@@ -10,36 +11,41 @@ use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 
-/// A new leader whose commits wait for longer is recorded without that phase.
+/// The time in ms after which a new leader whose commits are still blocked is recorded without that
+/// phase.
 const WAIT_MS: Millis = 60_000;
-/// The arbiter stays for this long after a grant, to see the promotion.
+/// The time in ms for which the arbiter keeps its role after a grant, in order to observe the
+/// promotion.
 const PROMOTION_MS: Millis = 5_000;
-/// A record that was not applied is proposed again after this long.
+/// The interval in ms after which a record that was not applied is proposed again.
 const REPEAT_MS: Millis = 1000;
 
-/// The stopwatch of one arbiter.
+/// One arbiter's measurement of leader changes.
 #[derive(Default)]
 pub struct Timing {
-    /// Number of the last lease that was seen in force; 0: none was.
+    /// The epoch of the last observed lease, or 0 if there was none.
     epoch: u64,
-    /// The lease was in force at the last look.
+    /// Whether the lease was held at the last check.
     is_held: bool,
-    /// Time of the last lease's grant; `None`: its leader leads, and may be lost.
+    /// The time of the last grant, or `None` once its holder is the established leader, whose loss
+    /// starts the next measurement.
     granted_at: Option<Millis>,
-    /// The time until which this arbiter stays for the promotion's sake.
+    /// The time until which this arbiter keeps its role to observe the promotion.
     stays_until: Millis,
-    /// The timeline that its holder was on then; 0: unknown.
+    /// The holder's timeline at the time of the grant, or 0 if unknown.
     timeline: u32,
-    /// The last sign of life of the leader that led last; `None`: this arbiter knows of none.
+    /// The time of the last heartbeat from the most recent leader, or `None` if this arbiter has
+    /// seen none.
     sign: Option<Millis>,
     phases: Phases,
-    /// A change that is over and not in the log yet, with the time of its last proposal.
+    /// A completed leader change that is not yet committed, with the time of its last proposal.
     finished: Option<(LeaderChange, Option<Millis>)>,
 }
 
 impl Timing {
-    /// Looks at the lease and its holder; the entry that is due. `collected_at`: when the positions
-    /// for the election under way were there.
+    /// Observes the lease and its holder, and returns the command to propose, if any.
+    /// `collected_at` is the time at which the WAL positions for the current election were
+    /// collected.
     pub fn follow(
         &mut self,
         ctx: &Context,
@@ -56,8 +62,9 @@ impl Timing {
         self.record(ctx)
     }
 
-    /// A new leader is being promoted: another arbiter would not know since when. For a while only, as
-    /// the arbiter had better not be the leader's node.
+    /// Returns true while a promotion is being measured, because another arbiter would not know
+    /// when it started. The period is limited, because the arbiter should not stay on the leader's
+    /// node.
     pub fn is_open(&self, now: Millis) -> bool {
         now < self.stays_until && (self.granted_at.is_some() || self.finished.is_some())
     }
@@ -68,7 +75,7 @@ impl Timing {
 
     fn nobody_leads(&mut self, ctx: &Context, collected_at: Option<Millis>) {
         if std::mem::take(&mut self.is_held) {
-            // After a grant that came to nothing, the phases of the next one.
+            // After a failed grant, restart the phases for the next one.
             let (noticed, lease_over) = (self.phases.noticed, self.since(ctx.now));
             self.phases = Phases { noticed, lease_over, ..Phases::default() };
         }
@@ -78,7 +85,7 @@ impl Timing {
     fn granted(&mut self, ctx: &Context, gossip: &Gossip, lease: &Lease) {
         let is_first = self.epoch == 0 && self.sign.is_none();
         (self.epoch, self.is_held) = (lease.epoch, true);
-        // Of the lease that an arbiter finds in force nothing is to be timed.
+        // A lease that already existed when this node became the arbiter is not measured.
         self.granted_at = (!is_first).then_some(ctx.now);
         self.stays_until = ctx.now + PROMOTION_MS;
         let sql = gossip.facts_of(lease.holder).and_then(|facts| facts.sql.as_ref());
@@ -87,7 +94,7 @@ impl Timing {
         self.phases.lease_over = self.phases.lease_over.or(self.phases.granted);
     }
 
-    /// By what the new leader has said since the grant.
+    /// Updates the phases from the facts that the new leader has reported since the grant.
     fn watch_new(&mut self, ctx: &Context, gossip: &Gossip, lease: &Lease) {
         let Some(granted_at) = self.granted_at else { return };
         let heard = gossip.received().get(&lease.holder);
@@ -101,7 +108,7 @@ impl Timing {
             return;
         }
         let leader = ctx.name_of(lease.holder).unwrap_or_default().to_owned();
-        // A leader that goes on in place has begun no timeline.
+        // A leader that continues without a promotion has not started a new timeline.
         let left = sql.filter(|sql| sql.timeline > self.timeline).and_then(|sql| sql.left);
         let phases = std::mem::take(&mut self.phases);
         let change = LeaderChange { epoch: lease.epoch, leader, left, phases };
@@ -109,14 +116,16 @@ impl Timing {
         self.granted_at = None;
     }
 
-    /// The leader leads: whatever comes next counts from its last sign of life.
+    /// Tracks the established leader's last heartbeat, from which the next leader change is
+    /// measured.
     fn watch_leader(&mut self, ctx: &Context, gossip: &Gossip, holder: RaftId) {
         self.sign = if holder == ctx.own.id { Some(ctx.now) } else { gossip.last_sign(holder) };
         self.phases.noticed = gossip.parted_at(holder).and_then(|at| self.since(at));
     }
 
-    /// Proposes the record until it is in the log; not before the log names keys: until then every member can go
-    /// back to a version that stops at it (CON-22).
+    /// Proposes the record until it is committed. It is not proposed before the Raft log contains
+    /// keys, because until then any member may be downgraded to a version that would halt at it
+    /// (CON-22).
     fn record(&mut self, ctx: &Context) -> Option<Command> {
         let (change, proposed_at) = self.finished.as_mut()?;
         if ctx.cluster.leader_changes.iter().any(|known| known.epoch == change.epoch) {
@@ -144,7 +153,7 @@ mod tests {
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
-    /// An arbiter, its stopwatch, and what it hears of the others.
+    /// An arbiter with its timing state and the facts it has received from other members.
     struct Desk {
         own: Settings,
         dynamic: Dynamic,
@@ -246,8 +255,8 @@ mod tests {
         assert!(!desk.timing.is_open(5500), "it is in the log");
     }
 
-    /// The arbiter died with the leader, and the next one begins while nobody leads, or while the new
-    /// leader is promoted.
+    /// The arbiter died together with the leader. The next arbiter starts while there is no leader
+    /// or during the promotion.
     #[test]
     fn what_no_arbiter_saw_is_not_made_up() {
         let mut desk = Desk::new();
@@ -259,7 +268,8 @@ mod tests {
         assert_eq!(desk.timing.phases.lease_over, None);
     }
 
-    /// Its commits wait for a standby that is not there. It goes on in place: it has begun no timeline.
+    /// The leader's commits wait for a missing standby. It continues without a promotion, so it has
+    /// not started a new timeline.
     #[test]
     fn a_leader_whose_commits_wait_is_recorded_after_a_minute() {
         let mut desk = Desk::new();

@@ -1,5 +1,5 @@
-//! The arbiter's half of the lease: renewals are answered after a majority confirmed the arbiter,
-//! and the lease is respected until it has run out.
+//! The arbiter's side of the lease protocol. Renewals are acknowledged after a majority has
+//! confirmed the arbiter, and the lease is honored until it expires.
 use std::collections::BTreeMap;
 
 use super::arithmetic::{Ack, Renewal, Respected};
@@ -7,27 +7,27 @@ use crate::cluster::state::Lease;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 
-/// Renewals in flight at most; a holder sends a few per ttl.
+/// The maximum number of renewals in flight. A holder sends only a few per ttl.
 const RENEWALS_MAX: usize = 256;
 
-/// The arbiter's half, in one term.
+/// The arbiter's lease state for one Raft term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Arbiter {
     term: u64,
     respected: Respected,
-    /// The last one that came before it was known here whose lease it is.
+    /// The last renewal that arrived before this arbiter knew who holds the lease.
     early: Option<(RaftId, Renewal)>,
-    /// Those whose round is under way, by its context.
+    /// Renewals whose confirmation round is in progress, keyed by the round's context.
     renewals: BTreeMap<Vec<u8>, (RaftId, Renewal)>,
-    /// Rounds that a majority confirmed, until the entries before them are applied here too.
+    /// Rounds confirmed by a majority, kept until the preceding entries are applied on this node.
     confirmed: Vec<(u64, Vec<u8>)>,
     next_context: u64,
-    /// The last time at which the lease was looked at.
+    /// The time of the last lease check.
     looked_at: Millis,
 }
 
 impl Arbiter {
-    /// Of the term that was won now.
+    /// Creates the state for a term whose election was won at `now`.
     pub fn new(term: u64, now: Millis) -> Arbiter {
         Arbiter {
             term,
@@ -44,23 +44,25 @@ impl Arbiter {
         self.term
     }
 
-    /// The instant of the won election, by the own clock.
+    /// Returns the time at which the election was won, on this node's clock.
     pub fn won_at(&self) -> Millis {
         self.respected.won_at
     }
 
-    /// The earliest instant at which the lease may be declared over.
+    /// Returns the earliest time at which the lease may be declared expired.
     pub fn not_before(&self, epoch: u64, ttl_ms: Millis) -> Millis {
         self.respected.not_before(epoch, ttl_ms)
     }
 
-    /// The lease may be declared over: its holder's guard has stopped PostgreSQL by now.
+    /// Returns true if the lease may be declared expired. By then the holder's guard has stopped
+    /// PostgreSQL.
     pub fn is_over(&self, now: Millis, lease: &Lease) -> bool {
         now >= self.not_before(lease.epoch, lease.ttl_ms)
     }
 
-    /// The lease is looked at, as after every input. An arbiter that was suspended has heard nothing
-    /// meanwhile: a leader that went on by `failsafe_mode` gets a ttl to renew its lease.
+    /// Records a lease check, which happens after every input. An arbiter that was suspended has
+    /// received no renewals in the meantime, so it restarts the expiry timer. A leader that
+    /// continued in `failsafe_mode` then has a full ttl to renew its lease.
     pub fn wakes(&mut self, now: Millis, ttl_ms: Millis) {
         if now > self.looked_at + ttl_ms / 2 {
             self.respected.won_at = now;
@@ -68,29 +70,31 @@ impl Arbiter {
         self.looked_at = now;
     }
 
-    /// The end of this epoch is proposed.
+    /// Returns true if this arbiter has proposed to end the lease of `epoch`.
     pub fn is_ending(&self, epoch: u64) -> bool {
         self.respected.ending == Some(epoch)
     }
 
-    /// The context of a round that is like no other.
+    /// Returns a unique context for a confirmation round.
     pub fn fresh_context(&mut self) -> Vec<u8> {
         self.next_context += 1;
         [self.term.to_be_bytes(), self.next_context.to_be_bytes()].concat()
     }
 
-    /// Keeps a renewal until this arbiter has applied what was agreed on before it was elected. The holder sends the
-    /// next one after a third of its patience only.
+    /// Defers a renewal until this arbiter has applied the entries committed before its election.
+    /// Dropping the renewal would be costly, because the holder sends the next one only after a
+    /// third of its timeout.
     pub fn keep_early(&mut self, from: RaftId, renewal: Renewal) {
         self.early = Some((from, renewal));
     }
 
-    /// The renewal that was kept, once.
+    /// Removes and returns the deferred renewal.
     pub fn take_early(&mut self) -> Option<(RaftId, Renewal)> {
         self.early.take()
     }
 
-    /// A renewal arrived: the context of the round in which a majority is to confirm us.
+    /// Registers a renewal and returns the context of the round in which a majority must confirm
+    /// this arbiter.
     pub fn renewal(&mut self, from: RaftId, renewal: Renewal) -> Vec<u8> {
         if self.renewals.len() >= RENEWALS_MAX {
             self.renewals.pop_first();
@@ -100,14 +104,15 @@ impl Arbiter {
         context
     }
 
-    /// A majority confirmed us in a round that began after its renewal arrived. While our own disk
-    /// is slow, entries may be committed by the others before they are applied here: the answer
-    /// waits for them, because one of them may be about this very lease.
+    /// Records that a majority confirmed this arbiter in a round that started after the renewal
+    /// arrived. If the local disk is slow, other voters may commit entries before they are applied
+    /// here. The acknowledgment waits for those entries, because one of them may affect this lease.
     pub fn confirmed(&mut self, index: u64, context: Vec<u8>) {
         self.confirmed.push((index, context));
     }
 
-    /// Answers to the renewals whose round is confirmed and whose entries are applied.
+    /// Returns acknowledgments for the renewals whose round is confirmed and whose preceding
+    /// entries are applied.
     pub fn answers(&mut self, ctx: &Context) -> Vec<(RaftId, Ack)> {
         if self.confirmed.is_empty() {
             return Vec::new();
@@ -131,17 +136,18 @@ impl Arbiter {
         Some((from, Ack { renewal, applied: ctx.cluster.applied, ttl_ms }))
     }
 
-    /// A lease of this epoch is granted now.
+    /// Records that the lease of `epoch` was granted at `now`.
     pub fn granted(&mut self, now: Millis, epoch: u64) {
         self.respected.confirm(now, epoch);
     }
 
-    /// The cluster is paused: an end that was proposed is void, and renewals are answered again.
+    /// Cancels a proposed lease expiry because the cluster is paused. Renewals are acknowledged
+    /// again.
     pub fn forget_end(&mut self) {
         self.respected.ending = None;
     }
 
-    /// From now on renewals of this epoch are not answered.
+    /// Stops acknowledging renewals of `epoch`.
     pub fn end(&mut self, epoch: u64) {
         self.respected.ending = Some(epoch);
     }
@@ -157,7 +163,8 @@ mod tests {
         Renewal { epoch: 4, serial, nonce: [serial, 0] }
     }
 
-    /// Serials of the renewals that are answered now: node 1 leads, and entry 9 is applied.
+    /// Returns the serials of the renewals that are acknowledged when node 1 holds the lease and
+    /// entry 9 is applied.
     fn answered(arbiter: &mut Arbiter) -> Vec<u64> {
         let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
         let cluster = ClusterState { lease, applied: 9, ..ClusterState::default() };
@@ -167,7 +174,8 @@ mod tests {
         arbiter.answers(&ctx).iter().map(|(_, ack)| ack.renewal.serial).collect()
     }
 
-    /// A majority that confirmed the arbiter before a renewal came says nothing of it. Promise P1.
+    /// A majority that confirmed the arbiter before a renewal arrived proves nothing about that
+    /// renewal (P1).
     #[test]
     fn a_round_answers_its_own_renewal_alone() {
         let mut arbiter = Arbiter::new(2, 0);
@@ -183,7 +191,7 @@ mod tests {
         assert!(answered(&mut arbiter).is_empty(), "that one does not hold the lease");
     }
 
-    /// Another member may lead as soon as that end is agreed on. Promise P1.
+    /// Another member may become leader as soon as the expiry is committed (P1).
     #[test]
     fn a_lease_whose_end_is_proposed_is_not_renewed() {
         let mut arbiter = Arbiter::new(2, 0);
@@ -231,7 +239,7 @@ mod tests {
         assert!(arbiter.is_ending(4) && !arbiter.is_ending(5));
     }
 
-    /// The holder may have proposed the shorter one already, and its guard is bound to it. Promise P1.
+    /// The holder may already have proposed the shorter ttl, and its guard enforces that ttl (P1).
     #[test]
     fn an_answer_speaks_for_a_ttl_that_is_about_to_be_shorter() {
         let lease = Lease { lowest_ms: Some(2_000), ..Lease::new(1, 4, 6_000, Purpose::Lead) };

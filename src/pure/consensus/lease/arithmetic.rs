@@ -1,87 +1,91 @@
-//! The arithmetic of the lease on both sides; the proof stands in [`super`].
+//! Lease timing calculations for the holder and the arbiter. The safety argument is in [`super`].
 use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
 
 use crate::cluster::{Millis, NEVER};
 
-/// The guard's budget between a holder's deadline and the earliest next grant: SIGQUIT, 300 ms,
-/// SIGKILL, and room for a machine under load.
+/// The time in ms that the guard has between the holder's deadline and the earliest next grant. It
+/// covers SIGQUIT, a 300 ms wait, SIGKILL, and slack for a machine under load.
 pub const MARGIN_MS: Millis = 700;
-/// Clock *rates* of two nodes differ by at most one part in this many.
+/// The clock *rates* of two nodes differ by at most one part in `DRIFT`.
 const DRIFT: u64 = 100;
-/// Unanswered renewals that are remembered.
+/// The maximum number of unacknowledged renewals that are tracked.
 const SENT_MAX: usize = 64;
 
-/// 16 bytes that only the holder and the arbiter that it renewed its lease with know (SEC-9).
+/// A 16-byte secret known only to the holder and the arbiter that received the renewal (SEC-9).
 pub type Nonce = [u64; 2];
 
-/// A renewal, as the holder sends it and the arbiter answers it.
+/// A lease renewal, sent by the holder and echoed in the arbiter's acknowledgment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Renewal {
-    /// Of the lease.
+    /// The epoch of the lease.
     pub epoch: u64,
-    /// Counted by the holder's process, from 1.
+    /// The sequence number within the holder's process, starting at 1.
     pub serial: u64,
-    /// To be returned by the answer.
+    /// The nonce that the acknowledgment must echo.
     pub nonce: Nonce,
 }
 
-/// An arbiter's answer to a renewal.
+/// An arbiter's acknowledgment of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ack {
-    /// The one that is answered.
+    /// The acknowledged renewal.
     pub renewal: Renewal,
-    /// Index that the arbiter has applied; the holder does not lead on less.
+    /// The arbiter's applied index. The holder does not act as leader before it has applied this
+    /// index.
     pub applied: u64,
-    /// The longest ttl in ms that the answer speaks for; `None`: an arbiter that does not name it.
+    /// The longest ttl in ms for which the acknowledgment is valid, or `None` if the arbiter does
+    /// not send it.
     pub ttl_ms: Option<Millis>,
 }
 
-/// `ttl` on the arbiter's side: what the holder counts on, plus drift, rounded up.
+/// Returns the ttl as the arbiter measures it: the holder's ttl plus clock drift, rounded up.
 pub fn ttl_with_drift(ttl_ms: Millis) -> Millis {
     ttl_ms + ttl_ms.div_ceil(DRIFT)
 }
 
-/// Time between two renewals of a holder, in ms.
+/// Returns the interval between renewals, in ms.
 pub fn renew_every(ttl_ms: Millis) -> Millis {
     (ttl_ms / 6).clamp(150, 2000)
 }
 
-/// The same of a holder behind whose guard a watchdog device counts: PostgreSQL has to be down
-/// before that resets the machine, so that less time is left for an answer.
+/// Returns the renewal interval for a holder whose guard is backed by a watchdog device. PostgreSQL
+/// must be down before the watchdog resets the machine, which leaves less time for an
+/// acknowledgment.
 pub fn renew_every_watched(ttl_ms: Millis) -> Millis {
     renew_every(ttl_ms) * 3 / 4
 }
 
-/// The holder's side.
+/// The holder's timing state for one lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// Of the lease.
+    /// The epoch of the lease.
     pub epoch: u64,
-    /// Our deadline where nothing behind the guard needs time before the lease is over.
+    /// The deadline before `reserve_ms` is subtracted.
     latest: Option<Millis>,
-    /// The time at which each unanswered renewal was sent, the ttl it counts on, and what its
-    /// answer must return.
+    /// The send time, ttl and nonce of each unacknowledged renewal, keyed by serial.
     sent: BTreeMap<u64, (Millis, Millis, Nonce)>,
-    /// The secret in nonces; known to this process only.
+    /// The secret from which nonces are derived, known only to this process.
     seed: u64,
     serial: u64,
-    /// By the own clock; `None`: none was sent yet, or one is due at once.
+    /// The send time of the last renewal on this node's clock. `None` if none was sent yet or one
+    /// is due immediately.
     pub last_sent: Option<Millis>,
-    /// The ttl of the last renewal that was sent, and of the last that was answered.
+    /// The ttl of the last renewal sent, and the ttl of the last renewal acknowledged.
     carried_ms: Millis,
     answered_ttl_ms: Option<Millis>,
-    /// The deadline that the guard is bound to, as the host last reported it.
+    /// The deadline that the guard enforces, as last reported by the host.
     bound: Option<Millis>,
-    /// Time in ms by which our deadline is earlier than `latest`: see [`super::Holder::reserve`].
+    /// The time in ms by which the deadline precedes `latest`. See [`super::Holder::reserve`].
     pub reserve_ms: Millis,
-    /// Index that the arbiter had applied when it first answered this life of the node. A node that
-    /// comes back knows only the entries that its disk calls committed: it may lack some that it
-    /// proposed itself (the standbys that it waits for, for example), and must not act on less.
+    /// The arbiter's applied index in its first acknowledgment to this incarnation of the node. A
+    /// restarted node knows only the entries that its disk records as committed. It may lack
+    /// entries that it proposed itself (for example, the set of synchronous standbys), so it must
+    /// not act before it has applied this index.
     pub caught_up_at: Option<u64>,
-    /// Index that the arbiter had applied when it first answered on a log with the last pause; an earlier one while it
-    /// has not.
+    /// The arbiter's applied index in the first acknowledgment sent after it applied the latest
+    /// pause. Until that acknowledgment arrives, this is an earlier index.
     pub paused_at: Option<u64>,
 }
 
@@ -90,13 +94,14 @@ impl Held {
         Held { epoch, seed, ..Held::default() }
     }
 
-    /// No write may be acknowledged at or after this instant of our own clock.
+    /// Returns the time on this node's clock at and after which no write may be acknowledged.
     pub fn deadline(&self) -> Option<Millis> {
         let latest = self.latest?;
         Some(if latest == NEVER { NEVER } else { latest.saturating_sub(self.reserve_ms) })
     }
 
-    /// A renewal leaves now; its serial, and what the answer must return.
+    /// Records a renewal sent at `now`, and returns its serial and the nonce that the
+    /// acknowledgment must echo.
     pub fn renewal(&mut self, now: Millis, ttl_ms: Millis) -> (u64, Nonce) {
         self.serial += 1;
         let nonce = self.nonce(now);
@@ -108,7 +113,7 @@ impl Held {
         (self.serial, nonce)
     }
 
-    /// The secret for a renewal: without the seed it cannot be computed.
+    /// Returns the nonce for a renewal. It cannot be computed without the seed.
     fn nonce(&self, now: Millis) -> Nonce {
         let mut hash = Sha256::new();
         for part in [self.seed, self.epoch, self.serial, now] {
@@ -119,9 +124,9 @@ impl Held {
         [word(0), word(8)]
     }
 
-    /// Takes the answer to a renewal, which counts for `ttl_ms` at most. True if the deadline was
-    /// set anew; it is earlier than before where the ttl was lowered. An answer to another renewal
-    /// than the one that was sent counts for nothing, and leaves it open.
+    /// Handles an acknowledgment that is valid for at most `ttl_ms`. Returns true if the deadline
+    /// was updated. The deadline can move earlier if the ttl was lowered. An acknowledgment that
+    /// does not match a sent renewal is ignored and leaves that renewal pending.
     pub fn answered(&mut self, epoch: u64, serial: u64, nonce: Nonce, ttl_ms: Millis) -> bool {
         if epoch != self.epoch || self.sent.get(&serial).is_none_or(|sent| sent.2 != nonce) {
             return false;
@@ -130,14 +135,14 @@ impl Held {
         let ttl_ms = carried.min(ttl_ms);
         self.latest = Some(latest_deadline(sent, ttl_ms));
         self.answered_ttl_ms = Some(ttl_ms);
-        // A guard that is bound to the earlier deadline need not be bound to this one.
+        // The last report of the guard does not apply to the new deadline.
         self.bound = None;
         self.sent = self.sent.split_off(&serial);
         true
     }
 
-    /// Whoever could lead next has promised not to for this long from the time at which a renewal was
-    /// sent. True if the deadline is later by that.
+    /// Extends the deadline in failsafe mode: every candidate has promised not to take the lease
+    /// for `ttl_ms` after `sent`. Returns true if the deadline moved later.
     pub fn goes_on(&mut self, sent: Millis, ttl_ms: Millis) -> bool {
         let latest = latest_deadline(sent, ttl_ms);
         let is_later = self.latest.is_some_and(|known| known < latest);
@@ -147,8 +152,9 @@ impl Held {
         is_later
     }
 
-    /// The next renewal is due: at once when another ttl counts than the last one carried, and
-    /// until one is answered under a longer ttl as often as the shorter needs it.
+    /// Returns true if the next renewal is due. A renewal is due immediately if the ttl differs
+    /// from the one last sent. After the ttl is raised, the shorter interval applies until a
+    /// renewal with the longer ttl is acknowledged.
     pub fn is_due(&self, now: Millis, ttl_ms: Millis) -> bool {
         let Some(last) = self.last_sent else { return true };
         let shortest = self.answered_ttl_ms.map_or(ttl_ms, |answered| answered.min(ttl_ms));
@@ -159,14 +165,15 @@ impl Held {
         self.carried_ms != ttl_ms || now >= last + every
     }
 
-    /// The cluster is paused: writes end at no time, until a renewal is answered that counts again. False if they
-    /// already did not.
+    /// Removes the deadline because the cluster is paused, until a later acknowledgment sets one
+    /// again. Returns false if the deadline was already removed.
     pub fn suspend(&mut self) -> bool {
         self.latest.replace(NEVER) != Some(NEVER)
     }
 
-    /// An arbiter that knew of this pause has answered, and we have applied all that it had. It stays so under the next
-    /// pause while our deadline is still [`NEVER`]: only we could have ended the one before.
+    /// Returns true if an arbiter that had applied this pause has acknowledged a renewal, and this
+    /// node has caught up with that arbiter. The result carries over to the next pause while the
+    /// deadline is still [`NEVER`], because only this node could have ended the previous pause.
     pub fn knows_pause(&mut self, pause: u64, applied: u64) -> bool {
         let is_answered = self.paused_at.is_some_and(|at| (pause..=applied).contains(&at));
         let is_known = is_answered || self.latest == Some(NEVER);
@@ -176,17 +183,18 @@ impl Held {
         is_known
     }
 
-    /// The guard has a deadline that came with a renewal, not [`NEVER`].
+    /// Returns true if the guard enforces a deadline derived from a renewal rather than [`NEVER`].
     pub fn is_bound_to_a_renewal(&self, ttl_ms: Millis) -> bool {
         self.deadline() != Some(NEVER) && self.is_bound_to(ttl_ms)
     }
 
-    /// The guard of this epoch, if there is one, stops PostgreSQL at this deadline or earlier.
+    /// Records that the guard of this epoch, if there is one, stops PostgreSQL no later than
+    /// `deadline`.
     pub fn guard_is_bound(&mut self, deadline: Millis) {
         self.bound = Some(deadline);
     }
 
-    /// The guard is bound to a renewal that carried no more than this ttl.
+    /// Returns true if the guard enforces the deadline of a renewal whose ttl was at most `ttl_ms`.
     pub fn is_bound_to(&self, ttl_ms: Millis) -> bool {
         let (Some(bound), Some(deadline)) = (self.bound, self.deadline()) else { return false };
         bound <= deadline && self.answered_ttl_ms.is_some_and(|answered| answered <= ttl_ms)
@@ -197,19 +205,19 @@ impl Held {
     }
 }
 
-/// A holder's deadline by a renewal that it sent then, without any reserve.
+/// Returns the holder's deadline for a renewal sent at `sent`, without any reserve.
 fn latest_deadline(sent: Millis, ttl_ms: Millis) -> Millis {
     sent + ttl_ms.saturating_sub(MARGIN_MS)
 }
 
-/// The arbiter's side.
+/// The arbiter's timing state, which determines when a lease may be declared expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Respected {
-    /// The instant of the won election, by the own clock.
+    /// The time at which the election was won, on this node's clock.
     pub won_at: Millis,
-    /// Epoch, and when a renewal of it (or its grant) was last confirmed.
+    /// The epoch and time of the last confirmed renewal or grant.
     confirmed: Option<(u64, Millis)>,
-    /// Epoch that we have proposed to end: its renewals are no longer answered.
+    /// The epoch whose expiry this arbiter has proposed. Its renewals are no longer acknowledged.
     pub ending: Option<u64>,
 }
 
@@ -218,7 +226,8 @@ impl Respected {
         Respected { won_at, ..Respected::default() }
     }
 
-    /// A renewal (or the grant itself) was confirmed now. False if the epoch is being ended.
+    /// Records that a renewal or grant was confirmed at `now`. Returns false if the expiry of
+    /// `epoch` has been proposed.
     pub fn confirm(&mut self, now: Millis, epoch: u64) -> bool {
         if self.ending == Some(epoch) {
             return false;
@@ -227,9 +236,9 @@ impl Respected {
         true
     }
 
-    /// The earliest instant at which the lease `epoch` may be declared over, by the ttl agreed on:
-    /// no renewal carries a longer one, because the holder's guard is bound before the log knows a
-    /// shorter.
+    /// Returns the earliest time at which the lease `epoch` may be declared expired, given the
+    /// committed ttl. No renewal relies on a longer ttl, because the holder's guard enforces a
+    /// shorter ttl before it is committed.
     pub fn not_before(&self, epoch: u64, ttl_ms: Millis) -> Millis {
         let known = self.confirmed.filter(|(known, _)| *known == epoch);
         known.map_or(self.won_at, |(_, at)| at.max(self.won_at)) + ttl_with_drift(ttl_ms)

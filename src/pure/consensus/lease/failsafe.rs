@@ -1,11 +1,11 @@
-//! A leader that no arbiter answers goes on while every member that could become leader promises not to
-//! (`failsafe_mode`).
+//! Implements `failsafe_mode`: a leader that cannot reach an arbiter continues as long as every
+//! candidate promises not to become leader.
 //!
-//! Its deadline is what an arbiter's answer would have given: the time at which it *sent* the renewal +
-//! ttl − margin. Each member has promised to take up no other lease for ttl × (1 + drift) from the
-//! *arrival* of that renewal. So none of them writes before this leader's guard has acted, whatever an
-//! arbiter out of reach decides; and no other node is ever granted the lease
-//! ([`cluster::failsafe`](crate::pure::cluster::failsafe)).
+//! The leader's deadline is the same as with an arbiter's acknowledgment: the time at which it
+//! *sent* the renewal + ttl − margin. Each member promises not to use another lease for ttl × (1 +
+//! drift) from the *arrival* of that renewal. Therefore no member accepts writes before this
+//! leader's guard has acted, whatever an unreachable arbiter decides. The lease is never granted to
+//! a node outside this set ([`cluster::failsafe`](crate::pure::cluster::failsafe)).
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,49 +16,51 @@ use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 
-/// A proposal that was not applied is made again after this long.
+/// The interval in ms after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
-/// Rounds without all their answers that are remembered.
+/// The maximum number of incomplete rounds that are tracked.
 const ROUNDS_MAX: usize = 64;
 
-/// One renewal that was sent to the members, too.
+/// A renewal that was also sent to the members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Round {
     renewal: Renewal,
     sent: Millis,
     promised: BTreeSet<RaftId>,
-    /// The shortest time in ms that any of them promised.
+    /// The shortest duration in ms that any member promised.
     ttl_ms: Millis,
 }
 
-/// A proposal that names the members.
+/// A proposal that sets the failsafe members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Proposed {
     members: BTreeSet<RaftId>,
-    /// Version of the set that it replaces: with another one it changes nothing.
+    /// The version of the member set that the proposal replaces. The proposal has no effect on any
+    /// other version.
     expected: u64,
     at: Millis,
 }
 
-/// The holder's part of `failsafe_mode`.
+/// The holder's state for `failsafe_mode`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Failsafe {
-    /// All members that this daemon has named, until the last proposal is applied: any of them may be in
-    /// force elsewhere.
+    /// The union of all member sets that this daemon has proposed, kept until the last proposal is
+    /// applied. Any of these sets may be in effect on other nodes.
     named: BTreeSet<RaftId>,
-    /// One of these proposals ends the mode: once that is in force any member may lead, also one that joined
-    /// without our knowledge.
+    /// Whether one of the pending proposals disables the mode. Once it takes effect, any member may
+    /// become leader, including one that joined without this node's knowledge.
     ends: bool,
-    /// The last proposal; `None`: none is on its way.
+    /// The last proposal, or `None` if none is in flight.
     proposed: Option<Proposed>,
     rounds: BTreeMap<u64, Round>,
-    /// The last answer of an arbiter; `None`: none came in this life.
+    /// The time of the last acknowledgment from an arbiter, or `None` if there was none since the
+    /// daemon started.
     answered_at: Option<Millis>,
-    /// The deadline rests on promises since then.
+    /// The time since which the deadline has depended on promises.
     since: Option<Millis>,
 }
 
-/// The members that could become leader: all with PostgreSQL that have not left.
+/// Returns the members that could become leader: those that run PostgreSQL and have not left.
 fn writers(ctx: &Context) -> BTreeSet<RaftId> {
     let members = ctx.cluster.members.iter();
     let able = members.filter(|(id, member)| **id == ctx.own.id || !member.witness && !member.left);
@@ -66,16 +68,16 @@ fn writers(ctx: &Context) -> BTreeSet<RaftId> {
 }
 
 impl Failsafe {
-    /// The proposal that names the members anew, or none once the mode is off; when it is due. Only a
-    /// holder whose lease is alive may make it.
+    /// Returns a proposal that updates the failsafe members, if one is due. When the mode is off,
+    /// the proposal clears the set. Only a holder with a live lease may submit it.
     pub fn propose(&mut self, ctx: &Context) -> Option<Command> {
         let lease = ctx.cluster.lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead)?;
-        // The leader of a standby cluster never writes.
+        // A standby leader never accepts writes.
         let wanted = ctx.dynamic.failsafe_mode && !ctx.cluster.only_follows(ctx.dynamic);
         let known = ctx.cluster.failsafe.as_ref();
         let members = wanted.then(|| writers(ctx));
         let expected = known.map_or(0, |known| known.version);
-        // An earlier proposal may still come into force, unless the version has changed.
+        // An earlier proposal may still take effect, unless the version has changed.
         let floats = self.proposed.as_ref().is_some_and(|made| made.expected == expected);
         let agreed = match (known, &members) {
             (None, None) => true,
@@ -100,7 +102,8 @@ impl Failsafe {
         Some(Command::SetFailsafe { epoch, members, named_by, expected })
     }
 
-    /// Every member that could become leader beside us; `None` while that is not known for certain.
+    /// Returns all other members that could become leader, or `None` if that set is not known for
+    /// certain.
     fn others(&self, ctx: &Context) -> Option<BTreeSet<RaftId>> {
         let known = ctx.cluster.failsafe.as_ref();
         let ours = known.filter(|known| known.named_by == ctx.own.life && !self.ends)?;
@@ -108,13 +111,14 @@ impl Failsafe {
         Some(all.filter(|id| *id != ctx.own.id).collect())
     }
 
-    /// True when no arbiter has answered the last renewals.
+    /// Returns true if no arbiter has acknowledged the last renewals, so that the members must be
+    /// asked for promises.
     pub fn is_needed(&self, ctx: &Context, ttl_ms: Millis) -> bool {
         let silent = self.answered_at.is_some_and(|at| ctx.now >= at + 2 * renew_every(ttl_ms));
         silent && !ctx.cluster.is_paused() && self.others(ctx).is_some()
     }
 
-    /// This renewal goes to these members, too.
+    /// Starts a round for `renewal` and returns the members to which it must also be sent.
     pub fn ask(&mut self, ctx: &Context, renewal: Renewal, ttl_ms: Millis) -> BTreeSet<RaftId> {
         let round = Round { renewal, sent: ctx.now, promised: BTreeSet::new(), ttl_ms };
         self.rounds.insert(renewal.serial, round);
@@ -124,8 +128,8 @@ impl Failsafe {
         self.others(ctx).unwrap_or_default()
     }
 
-    /// Takes a member's promise. With the last one that was missing: the time at which the renewal was
-    /// sent, and for how long it counts.
+    /// Records a member's promise. When the round is complete, returns the renewal's send time and
+    /// the duration for which the promises hold.
     pub fn promised(
         &mut self,
         ctx: &Context,
@@ -146,14 +150,15 @@ impl Failsafe {
         Some(counts)
     }
 
-    /// An arbiter answered a renewal. The time in ms for which the lease rested on promises, if it did.
+    /// Records an arbiter's acknowledgment. If the lease depended on promises until now, returns
+    /// for how long, in ms.
     pub fn arbiter_answered(&mut self, now: Millis) -> Option<Millis> {
         self.answered_at = Some(now);
         self.rounds.clear();
         self.since.take().map(|since| now - since)
     }
 
-    /// The deadline rests on promises.
+    /// Returns true if the deadline currently depends on promises.
     pub fn is_active(&self) -> bool {
         self.since.is_some()
     }
@@ -165,7 +170,7 @@ mod tests {
     use crate::cluster::state::{ClusterState, Failsafe as Known, Lease, Member, Pause};
     use crate::consensus::context::{Example, Role, Settings};
 
-    /// A witness and a member that stopped need not answer for the leader to go on.
+    /// The leader can continue without a response from a witness or a stopped member.
     /// Spec: FS-7.
     #[test]
     fn who_could_lead_is_named_until_the_log_knows() {
@@ -193,7 +198,8 @@ mod tests {
         assert_eq!(named(11_000), able, "the proposal may be lost");
     }
 
-    /// Node 1 leads, and its daemon has named all three members.
+    /// Returns a cluster in which node 1 is the leader and its daemon has registered all three
+    /// members.
     fn led() -> Example {
         let known = Known { members: [1, 2, 3].into(), named_by: 7, ..Known::default() };
         Example::of(ClusterState {
@@ -218,7 +224,7 @@ mod tests {
         assert!(asks(&|cluster| drop(cluster.members.insert(4, Member::default()))));
     }
 
-    /// It may lead as soon as the proposal is in force. Promise P1.
+    /// The new member may become leader as soon as the proposal takes effect (P1).
     #[test]
     fn a_member_is_asked_before_the_log_names_it() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
@@ -243,7 +249,8 @@ mod tests {
         assert!(!is_needed(&example, 12_000), "an earlier daemon named them");
     }
 
-    /// Its proposal may be in force where this leader is not heard, and others may have joined there.
+    /// The proposal may have taken effect in a partition that this leader cannot reach, and new
+    /// members may have joined there.
     #[test]
     fn a_leader_that_ends_the_mode_goes_on_by_no_promise() {
         let (mut example, mut failsafe) = (led(), Failsafe::default());
@@ -262,7 +269,7 @@ mod tests {
         assert!(is_needed(&failsafe, &example));
     }
 
-    /// It counts from the time at which it was sent, for the shortest promise.
+    /// The renewal is valid from its send time, for the shortest promised duration.
     /// Spec: FS-28.
     #[test]
     fn a_renewal_counts_once_every_member_has_promised() {

@@ -1,5 +1,5 @@
-//! The holder's half of the lease: renewals to the arbiter, and the deadline that follows from
-//! answers.
+//! The holder's side of the lease protocol: sends renewals to the arbiter and derives the write
+//! deadline from the acknowledgments.
 mod proposal;
 
 use std::collections::BTreeSet;
@@ -16,37 +16,42 @@ use crate::consensus::io::{Outbox, Output};
 use crate::consensus::membership::founding_record::FoundingRecord;
 use crate::view::Promises;
 
-/// The holder's half; empty while this node holds no lease.
+/// The holder's lease state. It is empty while this node holds no lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Holder {
     held: Option<Held>,
-    /// The newest epoch whose lease this node has asked to end; `None` for never.
+    /// The newest epoch whose lease this node has asked to end, or `None` if it never has.
     relinquished_epoch: Option<u64>,
-    /// Epoch, number and ttl of our last proposal that another ttl counts, and when it was made.
+    /// The epoch, sequence number and ttl of the last ttl change that this node proposed, and the
+    /// time of the proposal.
     proposed_ttl: Option<((u64, u64, Millis), Millis)>,
-    /// The resumption for which the end of the pause was proposed last, and when.
+    /// The resume request for which the end of the pause was last proposed, and the time of the
+    /// proposal.
     proposed_end: Option<(u64, Millis)>,
-    /// The time at which a lease is to be given back again that this node gave back and still holds by the log.
+    /// The time at which to repeat the release of a lease that the Raft log still assigns to this
+    /// node.
     give_back_at: Option<Millis>,
-    /// The pause was in force at the last renewal: the next one is due at once when that changes.
+    /// Whether the pause was in effect at the last renewal. A renewal is due immediately when this
+    /// changes.
     paused: bool,
-    /// The members' promises while no arbiter answers.
+    /// The members' promises, used while no arbiter responds.
     failsafe: Failsafe,
-    /// The promise to another leader: a lease of ours does not count before it ends.
+    /// This node's promise to another leader. A lease held by this node is not usable until the
+    /// promise expires.
     promised: Promised,
-    /// Time in ms by which our deadlines are earlier than they had to be.
+    /// The time in ms by which deadlines are moved earlier.
     reserve_ms: Millis,
 }
 
 impl Holder {
-    /// A holder of before, as far as it is recorded.
+    /// Restores the holder from the persisted record.
     pub fn new(record: &FoundingRecord, now: Millis) -> Holder {
         let promised = Promised::restored(record.promise, now);
         let relinquished_epoch = record.relinquished_epoch;
         Holder { relinquished_epoch, promised, ..Holder::default() }
     }
 
-    /// No write may be acknowledged at or after this instant of the own clock.
+    /// Returns the time on this node's clock at and after which no write may be acknowledged.
     pub fn deadline(&self) -> Option<Millis> {
         self.held.as_ref().and_then(Held::deadline)
     }
@@ -55,37 +60,40 @@ impl Holder {
         self.write_deadline(now).is_some()
     }
 
-    /// Epoch and deadline of our own lease, if we hold one that is alive, and know what was agreed
-    /// on under it.
+    /// Returns the epoch and deadline of this node's lease if it is live and this node has applied
+    /// the entries committed under it.
     pub fn live_lease(&self, now: Millis, applied: u64) -> Option<(u64, Millis)> {
         let caught_up_at = self.held.as_ref()?.caught_up_at?;
         self.write_deadline(now).filter(|_| applied >= caught_up_at)
     }
 
-    /// The same, whatever is known: until then writes may be acknowledged.
+    /// Returns the epoch of the live lease and the deadline until which writes may be acknowledged,
+    /// whether or not this node has caught up with the Raft log.
     pub fn write_deadline(&self, now: Millis) -> Option<(u64, Millis)> {
         let held = self.held.as_ref().filter(|held| held.is_live(now))?;
         let counts = !self.promised.bars(held.epoch, now);
         Some((held.epoch, held.deadline().filter(|_| counts)?))
     }
 
-    /// Our deadlines are earlier by this from now on: behind the guard stands something that acts before the
-    /// lease is over (a watchdog device, which resets the machine), and PostgreSQL has to be down by then. The
-    /// answer is the one in force, to which the guard has to be bound anew if it has moved.
+    /// Moves all deadlines earlier by `reserve_ms`. The reserve is needed when a watchdog device
+    /// behind the guard resets the machine before the lease expires, because PostgreSQL must be
+    /// down by then. Returns the effective deadline. If it moved, the guard must be updated.
     pub fn reserve(&mut self, reserve_ms: Millis) -> Option<Millis> {
         self.reserve_ms = reserve_ms;
         self.held.iter_mut().for_each(|held| held.reserve_ms = reserve_ms);
         self.deadline()
     }
 
-    /// A renewal is due at once: another arbiter must receive one, or another deadline counts.
+    /// Makes a renewal due immediately, because a new arbiter must receive one or a different
+    /// deadline applies.
     pub fn arbiter_changed(&mut self) {
         if let Some(held) = &mut self.held {
             held.last_sent = None;
         }
     }
 
-    /// Keeps in step with what was applied; the renewal that is due now.
+    /// Synchronizes the holder with the applied cluster state, and returns the renewal that is due,
+    /// if any.
     pub fn follow(&mut self, ctx: &Context, out: &mut Outbox) -> Option<Renewal> {
         let counts = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) > self.relinquished_epoch
@@ -119,15 +127,15 @@ impl Holder {
         })
     }
 
-    /// This node holds no lease any more, or must not count on it.
+    /// Drops the lease because this node no longer holds it or must not rely on it.
     pub fn let_go(&mut self, out: &mut Outbox) {
         if let Some(old) = self.held.take() {
             out.push(Output::Deadline { epoch: old.epoch, deadline: None });
         }
     }
 
-    /// The cluster goes on elsewhere, without this node: its guard stops PostgreSQL now. One that a pause has left
-    /// without a deadline would never do so.
+    /// Makes the guard stop PostgreSQL immediately, because the cluster continues elsewhere without
+    /// this node. Otherwise a guard that has no deadline because of a pause would never stop it.
     pub fn end_writes(&mut self, ctx: &Context, out: &mut Outbox) {
         self.held = None;
         if let Some(lease) = ctx.cluster.lease.as_ref().filter(|it| it.holder == ctx.own.id) {
@@ -135,17 +143,20 @@ impl Holder {
         }
     }
 
-    /// A guard that is armed for this epoch stops PostgreSQL at this deadline or earlier, and none
-    /// that the host does not know of may be armed.
+    /// Records that a guard armed for `epoch` stops PostgreSQL no later than `deadline`. The caller
+    /// must ensure that no guard unknown to the host is armed.
     pub fn guard_is_bound(&mut self, epoch: u64, deadline: Millis) {
         if let Some(held) = self.held.as_mut().filter(|held| held.epoch == epoch) {
             held.guard_is_bound(deadline);
         }
     }
 
-    /// A holder that asks for the end of its own lease never counts on it again, whatever becomes
-    /// of that, and though it is started again: the entry may be in the log, and another member
-    /// lead, long before this node knows. The epoch to keep, durably before the proposal leaves.
+    /// Marks the lease as relinquished if `command` asks to end it. Returns the epoch, which must
+    /// be persisted before the proposal is sent.
+    ///
+    /// The holder never relies on that lease again, whatever the outcome of the proposal and even
+    /// after a restart. The entry may be committed, and another member may be leader, long before
+    /// this node finds out.
     pub fn relinquish(&mut self, command: &Command) -> Option<u64> {
         let (Command::Release { epoch, .. } | Command::InitialiseFailed { epoch, .. }) = command
         else {
@@ -155,9 +166,11 @@ impl Holder {
         is_newer.then(|| *self.relinquished_epoch.insert(*epoch))
     }
 
-    /// Takes the arbiter's answer; true if it moved the deadline. An answer speaks for the ttl that
-    /// the arbiter knows, and the renewal for the one that was known when it left: a daemon that
-    /// has just come back may not know yet what it wrote into the log itself.
+    /// Handles the arbiter's acknowledgment. Returns true if it moved the deadline.
+    ///
+    /// The acknowledgment is valid only for the ttl that the arbiter knows, and the renewal only
+    /// for the ttl known when it was sent. This matters because a daemon that has just restarted
+    /// may not yet know what it committed to the Raft log itself.
     pub fn answered(&mut self, ctx: &Context, out: &mut Outbox, ack: &Ack) -> bool {
         let Ack { renewal: Renewal { epoch, serial, nonce }, applied, ttl_ms } = *ack;
         let lease = ctx.cluster.lease.as_ref().filter(|lease| lease.epoch == epoch);
@@ -165,8 +178,9 @@ impl Holder {
         let ttl_ms = ttl_ms.map_or(lease.counted_ms(), |theirs| theirs.min(lease.counted_ms()));
         let had_none = held.deadline() == Some(NEVER);
         let is_news = held.answered(epoch, serial, nonce, ttl_ms);
-        // One that comes too late, as after a freeze, ends no pause for the guard: it would stop PostgreSQL at once,
-        // though the lease is kept until it has a deadline again.
+        // An acknowledgment that arrives too late, for example after a freeze, must not end the
+        // pause for the guard. The guard would stop PostgreSQL immediately, although the lease is
+        // retained until it has a deadline again.
         if had_none && !held.is_live(ctx.now) && ctx.cluster.keeps_lease(epoch) {
             held.suspend();
         }
@@ -183,16 +197,19 @@ impl Holder {
         is_news
     }
 
-    /// In a pause that is in force our deadline is [`NEVER`], once we know all that the
-    /// arbiter had applied when it first answered in it: only we could have ended the pause since. The entry alone does
-    /// not suffice: one that was cut off learns of it when the pause may be long over. True if that is news.
+    /// Sets the deadline to [`NEVER`] during a pause, and returns true if that changed it.
+    ///
+    /// This node must first have applied everything that the arbiter had applied at its first
+    /// acknowledgment during the pause. After that, only this node could have ended the pause. The
+    /// pause entry alone is not sufficient, because a partitioned node may learn of it long after
+    /// the pause has ended.
     fn suspend(&mut self, ctx: &Context) -> bool {
         let (Some(held), cluster) = (&mut self.held, ctx.cluster) else { return false };
         let is_kept = cluster.pause_is_in_force() && cluster.keeps_lease(held.epoch);
         is_kept && held.knows_pause(cluster.last_pause, cluster.applied) && held.suspend()
     }
 
-    /// The guard is bound to our deadline, unless we have promised to wait for another leader.
+    /// Sends the deadline to the guard, unless this node has promised to wait for another leader.
     fn tell_deadline(&self, ctx: &Context, out: &mut Outbox) {
         let counts = |held: &&Held| !self.promised.bars(held.epoch, ctx.now);
         if let Some(held) = self.held.as_ref().filter(counts) {
@@ -203,8 +220,9 @@ impl Holder {
 }
 
 impl Holder {
-    /// The members that are asked, with this renewal, to let us go on without an arbiter; none while one
-    /// answers. Where nobody else could lead, nobody is asked, and the lease goes on at once.
+    /// Returns the members that must be asked for a failsafe promise with this renewal, and the
+    /// ttl. The set is empty while an arbiter responds. If no other member could become leader, the
+    /// lease is extended immediately.
     pub fn ask_members(
         &mut self,
         ctx: &Context,
@@ -220,7 +238,8 @@ impl Holder {
         (asked, ttl_ms)
     }
 
-    /// A member promised to take up no other lease for `ttl_ms` from the arrival of this renewal.
+    /// Handles a member's promise not to use another lease for `ttl_ms` from the arrival of this
+    /// renewal.
     pub fn promise_came(
         &mut self,
         ctx: &Context,
@@ -245,8 +264,9 @@ impl Holder {
         }
     }
 
-    /// The holder of this epoch, which no arbiter answers, asks for our promise. True where it is given;
-    /// with the record to be written first, if it is another one.
+    /// Handles a request for a promise from a holder that cannot reach an arbiter. Returns `None`
+    /// if the promise is refused. Otherwise the inner value is the record that must be persisted
+    /// first, if it changed.
     pub fn promise(
         &mut self,
         ctx: &Context,
@@ -262,17 +282,19 @@ impl Holder {
         Some(self.promised.record().filter(|_| is_new))
     }
 
-    /// True once, when our promise has ended.
+    /// Returns true once, when this node's promise has expired.
     pub fn promise_ends(&mut self, now: Millis) -> bool {
         self.promised.ends(now)
     }
 
-    /// The promises that our lease rests on, or would; `None`: we hold none, or an arbiter answers.
+    /// Returns the promises on which this node's lease depends or would depend. Returns `None` if
+    /// this node holds no lease or an arbiter is responding.
     pub fn promises(&self, ctx: &Context) -> Option<Promises> {
         self.held.as_ref().and_then(|held| self.failsafe.shown(ctx, held.deadline()))
     }
 
-    /// Our lease rests on promises, or another's rests on ours.
+    /// Returns true if this node's lease depends on promises, or another node's lease depends on
+    /// this node's promise.
     pub fn is_failsafe(&self, now: Millis) -> bool {
         self.failsafe.is_active() || self.promised.is_in_force(now)
     }

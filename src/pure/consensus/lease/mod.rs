@@ -1,18 +1,19 @@
-//! The lease: the time until which its holder may write, and the time from which another may.
-//! Arithmetic and proof of both sides; `holder` and `arbiter` are the two halves of the protocol.
+//! The lease protocol, which determines until when the holder may write and from when another
+//! member may. `holder` and `arbiter` implement the two sides, whose timing rules and safety
+//! argument follow.
 //!
-//! Holder: deadline = the time it *sent* the last renewal that was answered + ttl − margin. A
-//! longer ttl counts for renewals sent after the log knows it. A shorter one counts from the first
-//! answered renewal that carries it; only when the guard is bound to that deadline does the holder
-//! write it into the log ([`Lease::counted_ms`]).
+//! Holder: deadline = the time it *sent* the last acknowledged renewal + ttl − margin. A longer ttl
+//! applies to renewals sent after it is committed to the Raft log. A shorter ttl applies from the
+//! first acknowledged renewal that carries it. The holder commits a shorter ttl to the log only
+//! after the guard enforces the resulting deadline ([`Lease::counted_ms`]).
 //!
 //! [`Lease::counted_ms`]: crate::pure::cluster::state::Lease::counted_ms
 //!
-//! Arbiter: the lease may be declared over when, on its own clock, ttl × (1 + drift) has passed
-//! since the last renewal it confirmed, since the grant, and since it won its own election: an
-//! earlier arbiter may have confirmed renewals that this one does not know of, but its majority
-//! round ended before a voter of this election voted (quorum intersection), so before the election
-//! was won.
+//! Arbiter: the lease may be declared expired when ttl × (1 + drift) has elapsed on its own clock
+//! since the last renewal it confirmed, since the grant, and since it won its election. The last
+//! condition covers unknown renewals that an earlier arbiter confirmed. By quorum intersection, the
+//! majority round of such a renewal ended before one of the voters in this election voted, and
+//! therefore before the election was won.
 mod arbiter;
 pub mod arithmetic;
 pub mod failsafe;

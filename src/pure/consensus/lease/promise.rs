@@ -1,59 +1,60 @@
-//! A member's promise to a leader that no arbiter answers: until it ends, this member takes up no lease
-//! of another epoch (FS-24).
+//! A member's promise to a leader that cannot reach an arbiter. Until the promise expires, the
+//! member does not use a lease of another epoch (FS-24).
 use serde::{Deserialize, Serialize};
 
 use super::arithmetic::ttl_with_drift;
 use crate::cluster::Millis;
 
-/// The durable part. It is written once for each leader and ttl, not with every beat: a node that starts
-/// again keeps the promise for a whole ttl from then on.
+/// The durable part of a promise. It is written once per leader and ttl rather than for every
+/// renewal, so a restarted node honors the promise for a full ttl from its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Promise {
-    /// The lease whose holder may go on.
+    /// The epoch of the lease whose holder may continue.
     pub epoch: u64,
-    /// The time in ms for which it counts on each answer.
+    /// The time in ms for which the holder relies on each response.
     pub ttl_ms: Millis,
 }
 
-/// The promise that this node has given last.
+/// The promise that this node made most recently.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Promised {
-    /// The start of this daemon on the own clock.
+    /// The start time of this daemon on this node's clock.
     began: Millis,
-    /// As it is on the disk; `None`: none is in force.
+    /// The persisted promise, or `None` if no promise is active.
     record: Option<Promise>,
-    /// End of the promise on the own clock.
+    /// The expiry time of the promise on this node's clock.
     until: Millis,
 }
 
 impl Promised {
-    /// After a start: what was promised before counts for its whole time again, because the clock may be
-    /// another one.
+    /// Restores the state at startup. A persisted promise applies for its full duration again,
+    /// because the clock may have been reset.
     pub fn restored(record: Option<Promise>, now: Millis) -> Promised {
         let until = record.map_or(0, |promise| now + ttl_with_drift(promise.ttl_ms));
         Promised { began: now, record, until }
     }
 
-    /// True while a lease of this epoch must not be taken up.
+    /// Returns true while this node must not use a lease of `epoch`.
     pub fn bars(&self, epoch: u64, now: Millis) -> bool {
         now < self.until && self.record.is_some_and(|promise| promise.epoch != epoch)
     }
 
-    /// A member that lost its state directory may have promised something: it waits for as long as that
-    /// may count.
+    /// Assumes that a promise was made just before startup. A member that lost its state directory
+    /// may have made one, so it waits until that promise would have expired.
     pub fn may_be_forgotten(&mut self, ttl_ms: Millis) {
         self.until = self.until.max(self.began + ttl_with_drift(ttl_ms));
         self.record.get_or_insert(Promise { epoch: 0, ttl_ms });
     }
 
-    /// True while it is in force.
+    /// Returns true while the promise is active.
     pub fn is_in_force(&self, now: Millis) -> bool {
         now < self.until
     }
 
-    /// Gives the promise again, or for the first time. True if the record is another one by that: it must
-    /// be durable before the answer leaves. `None`: a promise to a later leader is in force.
+    /// Makes or extends the promise. Returns `Some(true)` if the record changed, in which case it
+    /// must be persisted before the response is sent. Returns `None` if a promise to a later leader
+    /// is active.
     pub fn give(&mut self, promise: Promise, now: Millis) -> Option<bool> {
         let known = self.record.filter(|_| self.is_in_force(now));
         if known.is_some_and(|known| known.epoch > promise.epoch) {
@@ -72,7 +73,7 @@ impl Promised {
         self.record
     }
 
-    /// True once, when it has ended and its record is to be removed.
+    /// Returns true once, when the promise has expired and its record must be removed.
     pub fn ends(&mut self, now: Millis) -> bool {
         !self.is_in_force(now) && self.record.take().is_some()
     }
@@ -107,7 +108,8 @@ mod tests {
         assert!(promised.bars(6, 1_300));
     }
 
-    /// Its state directory is new: what it promised before may count for a ttl after its start.
+    /// The node's state directory is new. A promise that it made earlier may apply for one ttl
+    /// after startup.
     /// Spec: FS-24.
     #[test]
     fn who_may_have_forgotten_a_promise_waits_as_if_it_had_given_one() {
@@ -117,7 +119,7 @@ mod tests {
         assert!(promised.bars(5, 3_019) && !promised.bars(5, 3_020));
     }
 
-    /// The leader may still go on by the answer to an earlier renewal.
+    /// The leader may still be relying on the response to an earlier renewal.
     #[test]
     fn a_shorter_promise_does_not_end_the_one_before() {
         let mut promised = Promised::default();

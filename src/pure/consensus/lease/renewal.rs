@@ -1,6 +1,7 @@
-//! The way of a renewal of the lease: from the holder to the arbiter, and back as an answer.
+//! Routes a lease renewal from the holder to the arbiter, and the acknowledgment back.
 //!
-//! While no arbiter answers, it goes to the members that could lead, too: they promise to wait.
+//! While no arbiter responds, the renewal is also sent to the members that could become leader,
+//! which promise to wait.
 use super::{Ack, Promise, Renewal};
 use crate::cluster::facts::Facts;
 use crate::cluster::{Millis, NEVER, RaftId};
@@ -36,7 +37,7 @@ impl Consensus {
         due.into_iter().flatten().for_each(|command| self.raft.put(&ctx, command));
     }
 
-    /// A leader without an arbiter asks that we take up no lease meanwhile.
+    /// Handles a request from a leader without an arbiter to promise not to use another lease.
     pub(crate) fn asked_to_promise(&mut self, from: RaftId, renewal: Renewal, ttl_ms: Millis) {
         let ctx = context_of!(self);
         let Renewal { epoch, serial, nonce } = renewal;
@@ -50,9 +51,12 @@ impl Consensus {
         self.send(from, PeerMessage::Promised { epoch, serial, nonce, ttl_ms });
     }
 
-    /// Our disk takes no writes, or PostgreSQL no clients, and another member could lead: the lease runs out, and the
-    /// guard stops PostgreSQL. Nothing here can stop it sooner, as its processes hang. A guard that a
-    /// pause has left without a deadline would not stop it either: the answer to another renewal brings one.
+    /// Returns true if this node should let its lease expire, because its disk accepts no writes or
+    /// PostgreSQL accepts no clients, and another member could become leader. The guard then stops
+    /// PostgreSQL. Nothing here can stop it sooner, because its processes hang.
+    ///
+    /// A guard that has no deadline because of a pause would not stop PostgreSQL. In that case
+    /// renewals continue until an acknowledgment sets a deadline.
     fn gives_way(&self) -> bool {
         let hangs = self.follows_without_postgres()
             || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
@@ -60,8 +64,9 @@ impl Consensus {
         hangs && can_end && self.another_can_lead()
     }
 
-    /// This node leads a standby cluster, and tries in vain to start PostgreSQL: its replicas get nothing from the
-    /// remote, and none of them would be promoted. A primary's flow gives the lease back then.
+    /// Returns true if this node is a standby leader that keeps failing to start PostgreSQL. Its
+    /// replicas then receive nothing from the remote server, and none of them would be promoted. On
+    /// a primary, the flow releases the lease in this situation.
     fn follows_without_postgres(&self) -> bool {
         let ctx = context_of!(self);
         let at_most = ctx.dynamic.primary_start_timeout_ms;

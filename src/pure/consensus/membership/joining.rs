@@ -1,4 +1,5 @@
-//! Before there is a group: founding it, or being let into one; and which cluster that is.
+//! Forms a new Raft cluster or joins an existing one, and records which cluster this node belongs
+//! to.
 use super::founding::{Founding, FoundingOutput};
 use super::founding_record::FoundingRecord;
 use crate::cluster::RaftId;
@@ -10,14 +11,14 @@ use crate::consensus::message::{FoundingStatus, Greeting, PeerMessage};
 use crate::consensus::peers::gossip::Gossip;
 use crate::problem::Problem;
 
-/// The way into a cluster.
+/// This node's progress in forming or joining a cluster.
 pub struct Joining {
-    /// `None`: there is a group, and we are in it.
+    /// The state of cluster formation, or `None` once this node is in a Raft group.
     founding: Option<Founding>,
     record: FoundingRecord,
-    /// The members that we asked to be let in.
+    /// The addresses of the members to which a join request was sent.
     asked: Vec<String>,
-    /// The reason of the last refusal.
+    /// The reason for the last refusal.
     refused: Option<String>,
 }
 
@@ -39,7 +40,7 @@ impl Joining {
         self.founding.is_some()
     }
 
-    /// The obstacle on the way into a cluster, in words.
+    /// Returns a description of what prevents this node from entering a cluster.
     pub fn waits_for(&self) -> Option<String> {
         match (&self.founding, &self.refused) {
             (Some(founding), Some(reason)) => Some(format!("{}: {reason}", founding.waits_for())),
@@ -70,14 +71,14 @@ impl Joining {
         }
     }
 
-    /// The node at this address answered, and one side refused the other.
+    /// Records that the node at `addr` responded, but one side refused the other.
     pub fn refused_at(&mut self, addr: String, reason: Problem) {
         if let Some(founding) = &mut self.founding {
             founding.refused_at(addr, reason);
         }
     }
 
-    /// The duties of the founding now, while there is no group.
+    /// Advances cluster formation and returns its outputs. Does nothing once there is a Raft group.
     pub fn advance(
         &mut self,
         ctx: &Context,
@@ -93,7 +94,7 @@ impl Joining {
         outputs
     }
 
-    /// A message about founding from the node `from`.
+    /// Handles a cluster formation message from the node `from`.
     pub fn received(
         &mut self,
         from: RaftId,
@@ -110,27 +111,28 @@ impl Joining {
         out.push(Output::Greeting(self.status()));
     }
 
-    /// The lease of this epoch was given back: durable before the outputs of this step.
+    /// Records that the lease of `epoch` was released. The record is persisted before the outputs
+    /// of this step.
     pub fn relinquished(&mut self, out: &mut Outbox, epoch: u64) {
         self.record.relinquished_epoch = Some(epoch);
         out.keep(self.record.clone());
     }
 
-    /// Another promise to a leader without an arbiter is in force: durable before the outputs of this
-    /// step.
+    /// Records a new failsafe promise to a leader that cannot reach an arbiter. The record is
+    /// persisted before the outputs of this step.
     pub fn promised(&mut self, out: &mut Outbox, promise: Promise) {
         self.record.promise = Some(promise);
         out.keep(self.record.clone());
     }
 
-    /// The promise has ended. Nothing waits for the disk: one that is still there after a restart only
-    /// counts for longer.
+    /// Clears the expired promise. The record is written asynchronously, because a promise that
+    /// survives a restart is only honored for longer.
     pub fn promise_ended(&mut self, out: &mut Outbox) {
         self.record.promise = None;
         out.keep_later(self.record.clone());
     }
 
-    /// A cluster exists: ask this member to be let in.
+    /// Sends a request to join the existing cluster to the member at `addr`.
     pub fn join_at(&mut self, ctx: &Context, out: &mut Outbox, addr: String, cluster_id: String) {
         let message = PeerMessage::join(ctx.own.id, ctx.own.member.clone());
         if !ctx.role.is_inside && !self.asked.contains(&addr) {
@@ -148,24 +150,24 @@ impl Joining {
         }
     }
 
-    /// An arbiter let us in: earlier refusals are over.
+    /// Clears earlier refusals after an arbiter has admitted this node.
     pub fn let_in(&mut self) {
         self.refused = None;
     }
 
-    /// There is a group from now on, of this cluster.
+    /// Records that this node is now in the Raft group of the given cluster.
     pub fn enter(&mut self, out: &mut Outbox, cluster_id: String, cluster_epoch: u64) {
         let cluster_id = Some(cluster_id);
         self.keep(out, FoundingRecord { cluster_id, cluster_epoch, ..self.record.clone() });
         self.founding = None;
     }
 
-    /// There was a group before the restart.
+    /// Skips cluster formation because this node was in a Raft group before the restart.
     pub fn restore(&mut self) {
         self.founding = None;
     }
 
-    /// A first voter that was away when the founder concluded is sent the genesis now.
+    /// Sends the genesis to an initial voter that was unreachable when the cluster was formed.
     pub fn resend_genesis(&self, out: &mut Outbox, greeting: &Greeting) {
         let Some(genesis) = &self.record.genesis else { return };
         let waits = greeting.standing.cluster_id.is_none();
@@ -182,7 +184,8 @@ mod tests {
     use crate::consensus::context::Example;
     use crate::consensus::message::{Genesis, HeardOf};
 
-    /// Heartbeats and renewals come from the same thread: a slow disk would cost the lease.
+    /// The same thread sends heartbeats and renewals, so waiting for a slow disk would lose the
+    /// lease.
     #[test]
     fn the_end_of_a_promise_waits_for_no_disk() {
         let record = FoundingRecord {
@@ -257,7 +260,7 @@ mod tests {
         assert_eq!(asks(&example, "a:1"), 1);
     }
 
-    /// A node inside a cluster shows no other one that it has heard of.
+    /// A node that belongs to a cluster does not advertise another cluster that it has discovered.
     #[test]
     fn a_greeting_shows_the_cluster_that_its_node_is_in_or_heard_of() {
         let shows = |cluster_id: Option<&str>| {

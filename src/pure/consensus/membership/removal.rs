@@ -1,5 +1,6 @@
-//! The arbiter carries out what the operator ordered: a lost member goes, or stays with the reason
-//! why. One that answers goes only where the operator insists on it, as its daemon cannot be stopped.
+//! Executes the operator's removal requests on the arbiter. A lost member is either removed or
+//! kept, with the reason recorded. A responsive member is removed only if the operator forces it
+//! because its daemon cannot be stopped.
 use raft::eraftpb::ConfChangeType;
 
 use crate::cluster::RaftId;
@@ -10,14 +11,15 @@ use crate::consensus::io::Outbox;
 use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::Raft;
 
-/// One removal at a time; whether anything was proposed.
+/// Processes one removal request. Returns true if anything was proposed.
 pub fn carry_out_removal(
     ctx: &Context,
     raft: &mut Raft,
     gossip: &Gossip,
     out: &mut Outbox,
 ) -> bool {
-    // Its leader takes it out of the synchronous set first. That of a standby cluster changes no set.
+    // The leader must first remove the member from the synchronous set. A standby leader does not
+    // change that set.
     let follows = ctx.cluster.only_follows(ctx.dynamic);
     let waits =
         |id: &RaftId| ctx.cluster.removing_alive.contains(id) && ctx.cluster.leader_counts_on(*id);
@@ -25,7 +27,8 @@ pub fn carry_out_removal(
     let Some((id, name)) = next.map(|(id, name)| (*id, name.clone())) else { return false };
     match objection(ctx, raft, gossip, (id, &name)) {
         Some(reason) => raft.put(ctx, Command::KeepMember { id, reason }),
-        // This node hands over first, as one that is to have no vote, and the next arbiter removes it.
+        // This node first transfers the arbiter role, like any arbiter that is to lose its vote.
+        // The next arbiter then removes it.
         None if id == ctx.own.id => return false,
         None => {
             out.note(ConsensusEvent::RemovalProposed { name, id });
@@ -35,14 +38,16 @@ pub fn carry_out_removal(
     true
 }
 
-/// The objections that the state cannot know: that it is alive, or that no majority would be left.
+/// Returns the reason why the member cannot be removed, if any. This includes the checks that the
+/// replicated state cannot make: the member is alive, or no majority would remain.
 fn objection(
     ctx: &Context,
     raft: &Raft,
     gossip: &Gossip,
     (id, name): (RaftId, &str),
 ) -> Option<String> {
-    // In a standby cluster the set is of before, and nothing that was acknowledged here depends on it any more.
+    // In a standby cluster the synchronous set is left over from earlier, and no acknowledged
+    // commit depends on it any more.
     let is_free = ctx.cluster.only_follows(ctx.dynamic) && ctx.cluster.removing_alive.contains(&id);
     if let Some(objection) = ctx.cluster.objection_to_order(id, is_free) {
         return Some(objection);
@@ -102,7 +107,7 @@ mod tests {
         assert_eq!([stays(&[2, 3]), stays(&[3])], [false, true]);
     }
 
-    /// The next leader could be one that lacks what only this one has confirmed. Promise P2.
+    /// Otherwise the next leader could lack commits that only this standby has acknowledged (P2).
     #[test]
     fn a_synchronous_standby_goes_when_its_leader_has_let_it_go() {
         let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });
@@ -130,7 +135,8 @@ mod tests {
         assert_eq!(found(example(&["n3"], follows)), (true, true), "its leader changes no set");
     }
 
-    /// raft-rs lets a leader that has removed itself lead on, with no place in the group.
+    /// In raft-rs, a leader that has removed itself remains the leader although it is no longer in
+    /// the group.
     #[test]
     fn an_arbiter_that_is_to_go_leaves_that_to_the_next() {
         let is_proposed = |id: RaftId| {
@@ -147,7 +153,7 @@ mod tests {
         assert_eq!([1, 3].map(is_proposed), [false, true]);
     }
 
-    /// Its Raft may be slow while its PostgreSQL writes.
+    /// The member's Raft node may be slow while its PostgreSQL still accepts writes.
     #[test]
     fn a_member_whose_facts_are_new_stays() {
         let members = [(3, Member::default())].into();

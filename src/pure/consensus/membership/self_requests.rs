@@ -1,5 +1,5 @@
-//! The own requests to the group, repeated until they are met: to leave, or to be described
-//! rightly.
+//! This node's requests to the group, repeated until they are satisfied: to give up its vote, or to
+//! update its member record.
 use crate::cluster::Millis;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
@@ -8,50 +8,51 @@ use crate::consensus::context::Context;
 use crate::consensus::io::{Outbox, Output};
 use crate::consensus::raft::Raft;
 
-/// Time between two repetitions of an unanswered request.
+/// The interval in ms between repetitions of an unanswered request.
 const REPEAT_MS: Millis = 500;
 
-/// Time for which all members can read keys before one is told: until then an upgrade can be taken
-/// back (CON-22).
+/// The time in ms for which all members must have supported keys before this node publishes its
+/// key. Until then an upgrade can be rolled back (CON-22).
 const KEYS_AFTER_MS: Millis = 600_000;
 
-/// The node's own requests.
+/// This node's pending requests.
 #[derive(Default)]
 pub struct Requests {
     /// The ticket of the request to give up the vote.
     leaving: Option<u64>,
     leave_asked_at: Millis,
     member_proposed_at: Option<Millis>,
-    /// Since when all members can read keys; `None`: one cannot.
+    /// The time since which all members have supported keys, or `None` if some member does not.
     keys_read_since: Option<Millis>,
-    /// The operator does not want to wait for that.
+    /// Whether the operator has chosen to skip that waiting period.
     ends_upgrade: bool,
-    /// This node as the log described it when that was looked at last.
+    /// This node's record in the Raft log, as of the last check.
     logged: Option<Logged>,
 }
 
-/// This node as the log describes it, and what that says about keys: asked for with every input, while it changes only
-/// with what is applied and with the node's file.
+/// A cached summary of this node's record in the Raft log and of the cluster's key support. It is
+/// needed for every input, but changes only when entries are applied or the configuration file
+/// changes.
 #[derive(Clone, Copy)]
 struct Logged {
-    /// The index up to which entries were applied.
+    /// The applied index at which the summary was computed.
     applied: u64,
-    /// All members can read keys.
+    /// Whether all members support keys.
     reads_keys: bool,
-    /// A member has told its key.
+    /// Whether any member has published its key.
     has_keys: bool,
-    /// Its key; `None`: it has told none.
+    /// This node's published key, if any.
     key: Option<NodeKey>,
-    /// It has left.
+    /// Whether this node is recorded as having left.
     left: bool,
-    /// All the rest is as in its file.
+    /// Whether all other fields match this node's configuration.
     is_right: bool,
-    /// Its raft address is another one by now.
+    /// Whether this node's Raft address differs from the recorded address.
     has_moved: bool,
 }
 
 impl Logged {
-    /// `None` where this node is no member.
+    /// Computes the summary. Returns `None` if this node is not a member.
     fn look(ctx: &Context) -> Option<Logged> {
         let (known, own) = (ctx.cluster.members.get(&ctx.own.id)?, &ctx.own.member);
         Some(Logged {
@@ -68,11 +69,11 @@ impl Logged {
 
 /// A request that is due.
 pub enum Request {
-    /// The arbiter is to make this node a learner.
+    /// Asks the arbiter to demote this node to a learner.
     Leave,
-    /// To be put into the log.
+    /// Proposes a command.
     Put(Box<Command>),
-    /// All peers are to learn this node's new address: no arbiter dials it.
+    /// Announces this node's new address to all peers, because no arbiter is dialing it.
     Move(Box<Member>),
 }
 
@@ -81,35 +82,37 @@ impl Requests {
         self.leaving.is_some()
     }
 
-    /// A daemon that died while it stopped resumes giving its vote up, and then learns that it
-    /// stays.
+    /// Withdraws the request to give up the vote. A daemon that died during shutdown resumes that
+    /// request on restart, and then learns that it keeps running.
     pub fn stay(&mut self) {
         self.leaving = None;
     }
 
-    /// This node is to give up its vote before it stops; answered by a receipt with this ticket.
+    /// Requests to give up this node's vote before it stops. The result is a receipt with this
+    /// ticket.
     pub fn give_up_vote(&mut self, ticket: u64) {
         (self.leaving, self.leave_asked_at) = (Some(ticket), 0);
     }
 
-    /// This node is a learner, or there is no vote to give up.
+    /// Completes the request, because this node is a learner or has no vote to give up.
     pub fn vote_given_up(&self, out: &mut Outbox) {
         if let Some(ticket) = self.leaving {
             out.push(Output::Receipt { ticket, outcome: Ok(Outcome::Done) });
         }
     }
 
-    /// The file was read again: what this node is may have to be proposed anew.
+    /// Records that the configuration was reloaded, so the member record may have to be proposed
+    /// again.
     pub fn member_changed(&mut self) {
         (self.member_proposed_at, self.logged) = (None, None);
     }
 
-    /// No member goes back to a version that cannot read keys.
+    /// Records that no member will be downgraded to a version without key support.
     pub fn end_upgrade(&mut self) {
         self.ends_upgrade = true;
     }
 
-    /// The request that is due now.
+    /// Returns the request that is due now, if any.
     pub fn repeat(&mut self, ctx: &Context, raft: &Raft) -> Option<Request> {
         if !ctx.role.is_inside {
             return None;
@@ -150,7 +153,7 @@ impl Requests {
     }
 }
 
-/// This node has a vote, and is not the only one.
+/// Returns true if this node is one of several voters.
 pub fn must_ask_to_leave(ctx: &Context, raft: &Raft) -> bool {
     let voters = raft.voters();
     voters.len() > 1 && voters.contains(&ctx.own.id)
@@ -171,7 +174,7 @@ mod tests {
         assert!(!requests.is_leaving());
     }
 
-    /// The requests that are due at these times.
+    /// Returns the requests that are due at the given times.
     fn due(requests: &mut Requests, example: &Example, times: [Millis; 3]) -> [&'static str; 3] {
         let raft = Raft::example(2);
         times.map(|now| match requests.repeat(&example.at(now), &raft) {

@@ -1,7 +1,8 @@
-//! Votes that are spared, and every change that the arbiter makes of a small group.
+//! Tests voter demotion, and every membership change that the arbiter can make in a small group.
 //!
-//! A change depends on the members, on who answers, and on the orders, and on nothing that was before. So each state
-//! is tried, and what holds of the next one holds for ever.
+//! A change depends only on the members, their responsiveness and the operator's requests, not on
+//! history. The tests therefore try every state, and a property of each successor state holds by
+//! induction.
 mod model;
 
 use raft::eraftpb::{ConfState, EntryType, HardState, Message, MessageType, Snapshot};
@@ -27,23 +28,23 @@ fn a_vote_is_spared_where_most_others_have_answered_since() {
     assert!(!spares(&[2, 4], Some(1_000)) && !spares(&[2, 4], None));
 }
 
-/// Up to four nodes, of which node 1 arbitrates, with one order at most.
+/// A group of up to four nodes with node 1 as the arbiter and at most one operator request.
 #[derive(Clone, Debug, PartialEq, Hash)]
 struct State {
     voters: Vec<RaftId>,
     learners: Vec<RaftId>,
-    /// The members that answer, but for node 1.
+    /// The responsive members, excluding node 1.
     answer: Vec<RaftId>,
-    /// The member that is to have no vote.
+    /// The member that the operator has excluded from voting.
     without_vote: Option<RaftId>,
-    /// The member that is to go.
+    /// The member that is being removed.
     removing: Option<RaftId>,
     voters_max: u64,
 }
 
-/// All in which a majority answers.
+/// Returns all states in which a majority is responsive.
 fn states() -> impl Iterator<Item = State> {
-    // Nodes 2 to 4 are each no member, or a voter or a learner that answers or does not.
+    // Each of nodes 2 to 4 is a non-member, or a voter or learner that is responsive or not.
     let kinds = |code: u64| [(2, code % 5), (3, code / 5 % 5), (4, code / 25)];
     let orders = (0..8).flat_map(|order| [(order, 3), (order, 5)]);
     let all = (0..125).flat_map(move |code| orders.clone().map(move |order| (kinds(code), order)));
@@ -65,7 +66,7 @@ fn states() -> impl Iterator<Item = State> {
 }
 
 impl State {
-    /// All of these voters answer, and nothing is ordered.
+    /// Returns a state in which all of `voters` are responsive and there is no operator request.
     fn of(voters: &[RaftId]) -> State {
         let (voters, answer) = (voters.to_vec(), voters[1..].to_vec());
         let (learners, without_vote, removing) = (Vec::new(), None, None);
@@ -91,7 +92,7 @@ impl State {
         }
     }
 
-    /// The nodes that answer, after node 1 was elected.
+    /// Returns the responsive nodes after node 1 has been elected.
     fn nodes(&self) -> BTreeMap<RaftId, Raft> {
         let (voters, learners) = (self.voters.clone(), self.learners.clone());
         let mut snapshot = Snapshot::default();
@@ -111,7 +112,8 @@ impl State {
         nodes
     }
 
-    /// The voters after the next change, where the arbiter takes these for nodes that answer.
+    /// Returns the voters after the next change, if the arbiter believes the given nodes to be
+    /// responsive.
     fn next_voters(&self, answer: &[RaftId]) -> Vec<RaftId> {
         self.next_voters_in(self.cluster(), answer)
     }
@@ -120,14 +122,15 @@ impl State {
         self.nodes_after(cluster, answer)[&1].voters().to_vec()
     }
 
-    /// The nodes that answer, after the next change.
+    /// Returns the responsive nodes after the next change.
     fn nodes_after(&self, cluster: ClusterState, answer: &[RaftId]) -> BTreeMap<RaftId, Raft> {
         let (example, mut nodes) = (Example::of(cluster), self.nodes());
         let raft = nodes.get_mut(&1).expect("it answers");
         assert!(raft.role().is_settled, "{self:?}");
         let (mut membership, mut lease) = (Membership::new(0), lease::Arbiter::new(2, 0));
         let mut out = Outbox::default();
-        // First it notes who is silent; and one change waits for the other.
+        // The first step only records the unresponsive voters, and each change waits for the
+        // previous one.
         for now in [100, 200_000, 201_000] {
             let ctx = example.at(now);
             let gossip = Gossip::with_answers(&ctx, answer);
@@ -143,7 +146,7 @@ fn named(id: &RaftId) -> (RaftId, String) {
     (*id, format!("n{id}"))
 }
 
-/// Messages arrive, writes end, and changes are applied, until there are no more.
+/// Delivers messages, completes writes and applies changes until the group is idle.
 fn deliver(nodes: &mut BTreeMap<RaftId, Raft>) {
     loop {
         let (mut sent, mut is_idle) = (Vec::new(), true);
@@ -169,8 +172,8 @@ fn deliver(nodes: &mut BTreeMap<RaftId, Raft>) {
     }
 }
 
-/// A majority answers before and after, and where one voter differs, any majority of the one meets any of the other.
-/// Promises P1 and P7.
+/// A majority is responsive before and after each change. At most one voter differs, so any old
+/// majority intersects any new majority (P1, P7).
 /// Spec: CON-6, CON-7, CON-11, CON-13.
 #[test]
 fn no_change_of_the_voters_costs_the_majority() {
@@ -185,13 +188,13 @@ fn no_change_of_the_voters_costs_the_majority() {
     assert!(changed * 5 > tried, "{changed} changes from {tried} states");
 }
 
-/// The control: an arbiter that takes a connection for an answer is found.
+/// Control test: the check detects an arbiter that treats a mere connection as a response.
 #[test]
 fn a_change_by_connections_alone_would_cost_the_majority() {
     assert!(states().any(|state| !state.has_majority(&state.next_voters(&[2, 3, 4]))));
 }
 
-/// Lets node 1 do this as the arbiter, and returns what came of it.
+/// Runs a closure with node 1 as the arbiter and returns its result.
 fn arbitrates<T>(
     nodes: &mut BTreeMap<RaftId, Raft>,
     gossip: &Gossip,
@@ -202,7 +205,7 @@ fn arbitrates<T>(
     does(&mut Tools { raft, gossip, lease: &mut lease, out: &mut out })
 }
 
-/// It costs entries and messages, and what was agreed on in earlier terms may forbid it.
+/// Each step costs entries and messages, and entries committed in earlier terms may rule it out.
 #[test]
 fn each_step_of_housekeeping_waits_for_the_one_before() {
     let steps = |now, is_settled, is_undated: bool, wall: &str| {
@@ -225,7 +228,8 @@ fn each_step_of_housekeeping_waits_for_the_one_before() {
     assert_eq!(steps(300, true, true, ""), (true, false), "nobody knows the time");
 }
 
-/// Else one that was silent for a second would lose its vote in the end, however well it answers since.
+/// Otherwise a voter that was unresponsive for one second would eventually be demoted, even if it
+/// has responded ever since.
 #[test]
 fn the_silence_of_a_voter_is_counted_from_its_last_answer() {
     let state = State::of(&[1, 2, 3]);
@@ -241,7 +245,8 @@ fn the_silence_of_a_voter_is_counted_from_its_last_answer() {
     assert_eq!([since(300, &[2, 3]), since(400, &[2])], [None, Some(400)]);
 }
 
-/// Whether a change, a transfer, or a question to those that remain follows when this member asks to leave.
+/// Checks whether a leave request results in a membership change, a transfer, or a poll of the
+/// remaining voters.
 #[test]
 fn an_arbiter_meets_a_request_to_leave_that_it_can_spare() {
     let follows = |voters: &[RaftId], id: RaftId, has_asked: bool, is_arbiter| {
@@ -269,7 +274,7 @@ fn an_arbiter_meets_a_request_to_leave_that_it_can_spare() {
     assert_eq!(follows(&[1], 1, false, true), nothing, "it is alone");
 }
 
-/// The answers of the others to an old request say nothing of the next one.
+/// Responses to an old request must not be used for the next request.
 #[test]
 fn a_request_to_leave_ends_with_the_vote_and_with_the_stay() {
     let (example, mut nodes) =
@@ -304,7 +309,8 @@ fn the_arbiter_moves_away_from_a_leader_that_has_led_for_a_while() {
     assert!(!moves(3_000, Purpose::Lead, &[1, 2]), "with either of them gone nothing is decided");
 }
 
-/// A voter whose disk hangs cannot take over, and raft-rs drops each proposal while it is waited for.
+/// A voter with a stalled disk cannot take over, and raft-rs drops all proposals while a transfer
+/// is pending.
 #[test]
 fn an_arbiter_that_is_to_lose_its_vote_rests_between_transfers() {
     let moves = |now| {
@@ -338,7 +344,8 @@ fn the_arbitration_is_given_by_order_to_a_voter_alone() {
     assert!(!moves(false, false, 3) && !moves(true, true, 3) && !moves(true, false, 9));
 }
 
-/// Its write began at 1 s and does not end. The others have the entry, and go on.
+/// The arbiter's write starts at 1 s and never completes. The other nodes have the entry and
+/// continue.
 #[test]
 fn an_arbiter_that_cannot_write_hands_over_and_then_steps_down() {
     let (example, mut nodes) =
@@ -364,7 +371,8 @@ fn an_arbiter_that_cannot_write_hands_over_and_then_steps_down() {
     assert_eq!((after(2 * bound), after(2 * bound + 1)), ((true, true), (false, false)));
 }
 
-/// The arbiter after node 1 of three, which is connected to these. Node 3 lacks an entry where it `lags`.
+/// Returns the successor of arbiter 1 in a group of three, given the nodes that are `connected` to
+/// it. If `lags` is true, node 3 lacks one entry.
 fn next_arbiter(cluster: ClusterState, connected: &[RaftId], lags: bool) -> Option<RaftId> {
     let (example, mut nodes) = (Example::of(cluster), State::of(&[1, 2, 3]).nodes());
     let ctx = example.at(1_000);
@@ -394,7 +402,7 @@ fn the_next_arbiter_has_the_log_and_a_vote_and_does_not_lead() {
     assert_eq!(next_arbiter(ClusterState { lease, ..cluster() }, &[2, 3], false), Some(2));
 }
 
-/// Node 3 lost its state directory, and answers as node 4.
+/// Node 3 lost its state directory and rejoined as node 4.
 #[test]
 fn a_member_that_is_back_under_another_id_replaces_its_former_self() {
     let state = State { answer: vec![2], ..State::of(&[1, 2, 3]) };
@@ -411,7 +419,7 @@ fn a_member_that_is_back_under_another_id_replaces_its_former_self() {
     assert_eq!(voters(&[4], true), [1, 2, 3], "the rest would decide nothing");
 }
 
-/// The arbiter's own vote is taken by the next one.
+/// An arbiter is demoted only by its successor.
 #[test]
 fn a_dead_voter_makes_room_and_no_arbiter_takes_its_own_vote() {
     let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
@@ -422,7 +430,7 @@ fn a_dead_voter_makes_room_and_no_arbiter_takes_its_own_vote() {
     assert_eq!(four.next_voters(&[2]), [1, 2, 3, 4], "half of them are no majority");
 }
 
-/// The operator may have switched it off for a while.
+/// The operator may have shut the node down temporarily.
 #[test]
 fn a_dead_voter_keeps_its_vote_in_a_pause() {
     let five = State { learners: vec![6], answer: vec![2, 3, 6], ..State::of(&[1, 2, 3, 4, 5]) };
@@ -430,7 +438,8 @@ fn a_dead_voter_keeps_its_vote_in_a_pause() {
     assert_eq!(five.next_voters_in(paused, &five.answer), [1, 2, 3, 4, 5]);
 }
 
-/// It has just given its vote up, and the others would miss it.
+/// The learner has just given up its vote, and would become an unresponsive voter if promoted
+/// again.
 #[test]
 fn a_learner_that_is_about_to_stop_gets_no_vote() {
     let state = State { learners: vec![3], answer: vec![2, 3], ..State::of(&[1, 2]) };
@@ -488,7 +497,8 @@ fn a_leader_hears_a_majority_while_enough_have_answered_lately() {
     }
 }
 
-/// raft-rs waits for the answer to a snapshot for ever. Node 3 answers only what this test has it answer.
+/// raft-rs waits indefinitely for the response to a snapshot. Node 3 sends only the responses that
+/// this test injects.
 #[test]
 fn a_snapshot_that_got_lost_is_sent_again() {
     let mut nodes = State { learners: vec![3], ..State::of(&[1, 2]) }.nodes();
@@ -498,7 +508,7 @@ fn a_snapshot_that_got_lost_is_sent_again() {
         answer.set_msg_type(kind);
         (answer.from, answer.to) = (3, 1);
         answer.term = raft.group().expect("it is in").term();
-        // Its log is empty.
+        // The log of node 3 is empty.
         (answer.index, answer.reject) = (1, kind == MessageType::MsgAppendResponse);
         assert_eq!(raft.step(0, 3, answer), Ok(()));
         let sent = raft.round(0).expect("it is in").messages;

@@ -1,5 +1,5 @@
-//! Members that are to get a vote, and voters that are to lose theirs (CON-11, CON-13). The arbiter carries it out,
-//! one at a time.
+//! Selects the learners to promote and the voters to demote (CON-11, CON-13). The arbiter makes
+//! these changes one at a time.
 use std::cmp::Reverse;
 
 use raft::eraftpb::ConfChangeType;
@@ -9,10 +9,10 @@ use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::Raft;
 
-/// Entries a learner may be behind and still become a voter.
+/// The number of entries by which a learner may lag and still be promoted.
 const CAUGHT_UP: u64 = 20;
 
-/// Gives a learner a vote, where there is one to be had; whether anything was proposed.
+/// Promotes a learner if the voter limit allows it. Returns true if a change was proposed.
 pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool {
     if raft.voters().len() >= ctx.voters_max() {
         return false;
@@ -22,7 +22,8 @@ pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool 
     true
 }
 
-/// A learner that is there, stays, may vote, and has nearly the whole log.
+/// Returns a learner that is reachable, is not leaving, is allowed to vote, and is nearly caught
+/// up.
 pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let group = raft.group()?;
     let last = group.log().last().0;
@@ -36,7 +37,8 @@ pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Opt
     })
 }
 
-/// A voter that is to have no vote, if the others that answer are a majority without it.
+/// Returns a voter that should be demoted, provided that the responsive voters are a majority
+/// without it.
 pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let voters = raft.voters();
     let ordered = voters.iter().copied().find(|id| ctx.cluster.is_without_vote(*id));
@@ -46,11 +48,11 @@ pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId
     (answer * 2 > others().count()).then_some(id)
 }
 
-/// Returns the voter that loses its vote while there are too many. A silent voter goes first. The
-/// lease holder goes last, and before it a witness, which exists only to vote.
+/// Returns the voter to demote while there are too many. Unresponsive voters are demoted first. The
+/// lease holder is demoted last, and just before it a witness, which exists only to vote.
 ///
-/// This also reduces the voters of a new cluster. All founders vote at first, because the choice of
-/// the node that initializes the cluster must consider each of their data directories.
+/// This also reduces the voters of a new cluster. All initial members vote at first, because the
+/// choice of the node that initializes the cluster must consider each of their data directories.
 fn beyond_the_limit(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<RaftId> {
     let max = ctx.voters_max().max(1);
     let holder = ctx.cluster.lease.as_ref().map(|lease| lease.holder);
@@ -68,7 +70,7 @@ mod tests {
     use crate::cluster::state::{ClusterState, Lease, Member, Purpose};
     use crate::consensus::context::Example;
 
-    /// The voter of five that loses its vote: node 1 arbitrates, and node 5 leads.
+    /// Returns which of five voters is demoted when node 1 is the arbiter and node 5 is the leader.
     fn loser(silent: &[RaftId], ordered: Option<RaftId>, voters_max: u64) -> Option<RaftId> {
         let member = |id: RaftId| (id, Member { witness: id == 4, ..Member::default() });
         let example = Example::of(ClusterState {

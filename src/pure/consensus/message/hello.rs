@@ -1,56 +1,59 @@
-//! A greeting as the consensus needs it: the peer, and its place on the way into a cluster.
+//! The handshake data that consensus uses: the peer's identity and its progress in forming or
+//! joining a cluster.
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
 
-/// A member of a cluster that a node outside knows of.
+/// A member of an existing cluster, as discovered by a node that has not joined it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeardOf {
-    /// The cluster's identity.
+    /// The cluster ID.
     pub cluster_id: String,
-    /// The member's.
+    /// The member's name.
     pub name: String,
-    /// The member's raft address.
+    /// The member's Raft address.
     pub addr: String,
 }
 
-/// A node's place on the way into a cluster, as its greeting shows it; see `founding`.
+/// A node's progress in forming or joining a cluster, as sent in its handshake. See `founding`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FoundingStatus {
-    /// The cluster that the node belongs to; `None`: none yet.
+    /// The cluster that the node belongs to, or `None` if it has not joined one yet.
     pub cluster_id: Option<String>,
-    /// Recoveries that the cluster went through.
+    /// The number of recoveries that the cluster has undergone.
     #[serde(default)]
     pub cluster_epoch: u64,
-    /// The founder that the node voted for; `None`: its vote is free.
+    /// The founder that the node voted for, or `None` if it has not voted.
     pub voted_for: Option<RaftId>,
-    /// Of a node outside: the cluster that it knows to exist.
+    /// The cluster that the node has discovered but not yet joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_of: Option<HeardOf>,
 }
 
-/// A greeting as the consensus needs it.
+/// The handshake data that consensus uses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Greeting {
-    /// Of the peer's state directory.
+    /// The Raft ID stored in the peer's state directory.
     pub id: RaftId,
-    /// The peer's.
+    /// The peer's name.
     pub name: String,
-    /// The address at which the peer is dialled, and answers.
+    /// The address at which the peer was dialed and responded.
     pub addr: String,
-    /// Other addresses at which it answers: a file may name it otherwise than its own does.
+    /// Other addresses at which the peer responds. This node's configuration may use a different
+    /// address for the peer than the peer's configuration does.
     #[serde(default)]
     pub aliases: Vec<String>,
-    /// The peer's address by its own file: the same for all, and proved by nothing.
+    /// The address from the peer's configuration. It is the same for all receivers and is not
+    /// verified.
     #[serde(default)]
     pub raft_addr: String,
-    /// The peer's place on the way into a cluster.
+    /// The peer's progress in forming or joining a cluster.
     pub standing: FoundingStatus,
 }
 
 impl Greeting {
-    /// True for an address at which the peer was dialled, and answered.
+    /// Returns true if the peer was dialed at `addr` and responded.
     pub fn answers_at(&self, addr: &str) -> bool {
         self.addr == addr || self.aliases.iter().any(|alias| alias == addr)
     }

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A member that passes the request on has proved nothing for that node.
+/// A member that forwards the request has not authenticated on behalf of the joining node.
 #[test]
 fn a_token_counts_for_the_node_that_proved_it() {
     let key = |number: u8| NodeKey([number; 32]);

@@ -1,4 +1,4 @@
-//! The addresses that this node keeps connections to, and the keys that count there.
+//! Computes the addresses that this node stays connected to, and the keys that it accepts.
 use std::collections::BTreeMap;
 
 use super::gossip::Gossip;
@@ -9,20 +9,21 @@ use crate::consensus::context::Context;
 use crate::consensus::io::{Outbox, Output};
 use crate::consensus::message::PeerMessage;
 
-/// The addresses, and what they were worked out of.
+/// The connection targets and the inputs from which they were computed.
 #[derive(Default)]
 pub struct Targets {
     addrs: Vec<String>,
     keys: KnownKeys,
-    /// Members that have moved by the operator's word: the address that the log had then, and the present one.
+    /// Members that the operator reported as moved, with the address in the Raft log at that time
+    /// and the new address.
     moved: BTreeMap<RaftId, [String; 2]>,
-    /// The index up to which entries were applied then, and who was not let in; `None`: to be worked out
-    /// again.
+    /// The applied index and the refused node at the last computation, or `None` if the targets
+    /// must be recomputed.
     worked_out_at: Option<(u64, Option<String>)>,
 }
 
 impl Targets {
-    /// Sorted; our own is not among them.
+    /// Returns the sorted target addresses, excluding this node's address.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
     }
@@ -31,21 +32,22 @@ impl Targets {
         &self.keys
     }
 
-    /// A member named others than before.
+    /// Invalidates the targets because a member's address book changed.
     pub fn book_changed(&mut self) {
         self.worked_out_at = None;
     }
 
-    /// The operator says where a member is now (CON-10): it is dialled there, too, until the log has another address
-    /// for it. Its greeting from there would not do: a leader that is cut off must not take a process with a stolen
-    /// key for a part of the majority.
+    /// Records a member's new address as reported by the operator (CON-10). The member is also
+    /// dialed there until its address in the Raft log changes. A handshake from the new address
+    /// would not be sufficient, because a partitioned leader must not count a process with a stolen
+    /// key toward its majority.
     pub fn note_move(&mut self, cluster: &ClusterState, id: RaftId, addr: String) {
         let Some(known) = cluster.members.get(&id) else { return };
         self.moved.insert(id, [known.raft_addr.clone(), addr]);
         self.worked_out_at = None;
     }
 
-    /// Members change with what is applied, and with nothing else.
+    /// Recomputes the targets if needed. The membership changes only when entries are applied.
     pub fn update(&mut self, ctx: &Context, gossip: &Gossip, out: &mut Outbox) {
         let (applied, turned_away) = (ctx.cluster.applied, &gossip.turned_away);
         if self.worked_out_at.as_ref().is_some_and(|(at, who)| *at == applied && who == turned_away)
@@ -88,7 +90,7 @@ mod tests {
     use crate::cluster::state::Member;
     use crate::consensus::context::Example;
 
-    /// It would learn the reason from no other node.
+    /// The refused node would not learn the reason from any other node.
     #[test]
     fn a_refused_node_is_dialled_beside_members_and_partners() {
         let member = |addr: &str| Member { raft_addr: addr.into(), ..Member::default() };
@@ -108,7 +110,8 @@ mod tests {
         assert_eq!(dials(&gossip), (1, "b:1 c:1 d:1".into()));
     }
 
-    /// Where its vote is needed for a majority, the log cannot name the new address before.
+    /// If the member's vote is needed for a majority, the new address cannot be committed before
+    /// the member is connected.
     /// Spec: CON-10.
     #[test]
     fn a_member_that_has_moved_is_dialled_until_the_log_knows_more() {

@@ -1,4 +1,4 @@
-//! Sends and answers the messages about links, for `reach` and `relayed`.
+//! Sends and handles link probe messages on behalf of `reach` and `relayed`.
 use crate::cluster::RaftId;
 use crate::consensus::context::Context;
 use crate::consensus::io::Output;

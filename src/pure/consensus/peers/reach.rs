@@ -14,15 +14,17 @@ use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::message::ProbeId;
 
-/// Ticks without a response after which a member is silent. Heartbeats are two ticks apart.
+/// The number of ticks without a response after which a member is considered silent. Heartbeats are
+/// two ticks apart.
 const SILENT_TICKS: u64 = 3;
 /// Ticks between probes while the lease holder is silent.
 const URGENT_PROBE_TICKS: u64 = 2;
-/// Time between other probes.
+/// The interval in ms between all other probes.
 const PROBE_INTERVAL_MS: Millis = 1000;
-/// Time for which the result of a probe is valid.
+/// The time in ms for which the result of a probe is valid.
 const RESULT_VALID_MS: Millis = 2500;
-/// Time that a member other than the holder gets to connect to the arbiter after a restart.
+/// The time in ms that a member other than the holder has to reconnect to the arbiter after a
+/// restart.
 const RECONNECT_MS: Millis = 2000;
 
 /// The members that the arbiter and the other voters reach, within one Raft term.
@@ -31,7 +33,8 @@ pub struct Reach {
     elected_at: Millis,
     /// The time of each member's last direct response.
     responded: BTreeMap<RaftId, Millis>,
-    /// For a voter and a member, the send time of the last probe in which the voter reached it.
+    /// The send time of the last probe in which a voter reached a member, keyed by voter and
+    /// member.
     reached: BTreeMap<(RaftId, RaftId), Millis>,
     /// Silent members that another voter reached, and the time at which that became known.
     suspected: BTreeMap<RaftId, Millis>,
@@ -115,7 +118,8 @@ impl Reach {
         members.all(|id| self.is_silent(ctx, id) || self.voter_reaches(ctx, voter, id))
     }
 
-    /// A link to a version without probes cannot be tested, and is assumed to be like ours.
+    /// Returns true if `voter` reaches `member`. A link to a version without probes cannot be
+    /// tested and is assumed to behave like the arbiter's link.
     fn voter_reaches(&self, ctx: &Context, voter: RaftId, member: RaftId) -> bool {
         let responds = !self.is_silent(ctx, member);
         let is_tested = ctx.cluster.answers_probes(voter) && ctx.cluster.answers_probes(member);
@@ -127,7 +131,8 @@ impl Reach {
         is_valid && (responds || self.is_cut_off(ctx, member))
     }
 
-    /// The delay lets a direct response arrive that was only slower than the voter's result.
+    /// Returns true if `member` has been suspected for long enough. The delay allows for a direct
+    /// response that was merely slower than the voter's result.
     fn is_cut_off(&self, ctx: &Context, member: RaftId) -> bool {
         let delay = if holder(ctx) == Some(member) { ctx.tick_every() } else { RECONNECT_MS };
         self.suspected.get(&member).is_some_and(|since| ctx.now >= since + delay)

@@ -11,7 +11,8 @@ use crate::consensus::context::Context;
 use crate::shared::Shared;
 use crate::view::Heard;
 
-/// Time between two requests; shorter than the shortest ttl, after which a report is not shown.
+/// The interval in ms between requests. It is shorter than the minimum ttl, after which a report is
+/// no longer shown.
 const REQUEST_INTERVAL_MS: Millis = 1000;
 
 /// The reports that the arbiter has relayed to this node.

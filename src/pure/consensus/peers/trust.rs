@@ -1,12 +1,13 @@
-//! The senders whose messages count (SEC-5, SEC-9). Inside a group only members' do; a node outside
-//! may ask to be let in. The host has checked that a sender is who answers at the address that it
-//! is dialled at.
+//! Decides whose messages are accepted (SEC-5, SEC-9). A node in a Raft group accepts messages only
+//! from members, except that a non-member may request to join. The host has already verified that a
+//! sender is the node that responds at its dialed address.
 //!
-//! A node that was away may not know the members of today, the arbiter among them. So members send
-//! their book to each peer that connects, and a node that a member of ours names counts too: of
-//! addresses that the configuration or our own book names, never of any that merely connects. Where a
-//! new member needs a token, those of the configuration do not count: once a node is down, its address
-//! may be that of any process that knows the password.
+//! A node that was offline may not know the current members, including the arbiter. Members
+//! therefore send their address book to each peer that connects, and a node listed in such a book
+//! is also accepted. Only books from addresses in the configuration or in this node's own book are
+//! used, never books from an arbitrary connection. If joining requires a token, the configured
+//! addresses are not trusted, because once a node is down, any process that knows the password may
+//! take its address.
 use super::gossip::Gossip;
 use crate::cluster::RaftId;
 use crate::cluster::state::MEMBERS_MAX;
@@ -15,12 +16,13 @@ use crate::consensus::message::{Book, Named, PeerMessage};
 use crate::problem::{Problem, problem};
 
 impl Gossip {
-    /// True when this id is a member, or may be one that is not known here yet.
+    /// Returns true if `id` is a member, or may be a member that this node has not learned of yet.
     pub fn is_known(&self, ctx: &Context, id: RaftId) -> bool {
         self.is_named(ctx, id) || self.vouched(ctx).any(|(other, _)| *other == id)
     }
 
-    /// By our own book, or by the configuration's addresses where these count.
+    /// Returns true if `id` is in this node's member list, or at a configured address while such
+    /// addresses are trusted.
     fn is_named(&self, ctx: &Context, id: RaftId) -> bool {
         ctx.cluster.members.contains_key(&id)
             || !ctx.dynamic.join_requires_token && self.is_partner(ctx, id)
@@ -32,8 +34,8 @@ impl Gossip {
         greeting.is_some_and(|greeting| partners.any(|addr| greeting.answers_at(addr)))
     }
 
-    /// The sentence for a node at a partner's address that does not count, where no arbiter is known: all
-    /// members that our book names may have been replaced while this node was away.
+    /// Returns a warning about an untrusted node at a partner's address while no arbiter is known.
+    /// All members that this node knows may have been replaced while it was offline.
     pub fn unknown_partner(&self, ctx: &Context, id: RaftId) -> Option<Problem> {
         let greeting = self.greetings.get(&id).filter(|_| self.is_partner(ctx, id))?;
         let may_be_outdated = ctx.role.is_inside && ctx.role.arbiter == 0;
@@ -47,26 +49,28 @@ impl Gossip {
         })
     }
 
-    /// Members by the books of those that we know ourselves.
+    /// Returns the members listed in the address books of directly trusted nodes.
     pub fn vouched(&self, ctx: &Context) -> impl Iterator<Item = (&RaftId, &Named)> {
         let books = self.books.iter().filter(|(id, _)| self.is_named(ctx, **id));
         books.flat_map(|(_, book)| book)
     }
 
-    /// True when this message may be looked at. Outside a group nothing is at stake yet. One that was removed while it
-    /// answered may still have some on their way, and books of before name it.
+    /// Returns true if the message may be processed. A node outside a group has nothing to protect
+    /// yet. A member that was removed while running is rejected explicitly, because its messages
+    /// may still be in flight and older address books still list it.
     pub fn may_send(&self, ctx: &Context, from: RaftId, message: &PeerMessage) -> bool {
         let is_member = || !ctx.cluster.removed.contains(&from) && self.is_known(ctx, from);
         !ctx.role.is_inside || is_member() || message.is_of_strangers(from)
     }
 
-    /// Our own book, for each peer that connects.
+    /// Returns this node's address book, which is sent to each peer that connects.
     pub fn book(ctx: &Context) -> Book {
         let members = ctx.cluster.members.iter();
         members.map(|(id, member)| (*id, Named::from(member))).collect()
     }
 
-    /// A member sent its book; true if it differs from the one before. One that names too many is none.
+    /// Stores a member's address book and returns true if it changed. A book with too many entries
+    /// is ignored.
     pub fn note_book(&mut self, from: RaftId, book: Book) -> bool {
         let is_new = book.len() <= MEMBERS_MAX && self.books.get(&from) != Some(&book);
         if is_new {

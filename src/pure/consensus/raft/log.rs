@@ -1,40 +1,43 @@
-//! The Raft log in memory: what raft-rs reads. The host keeps the durable copy.
+//! The in-memory Raft log that raft-rs reads. The host keeps the durable copy.
 //!
-//! Invariant: `entries` are contiguous and begin right after the snapshot's index (or later
-//! entries of a compacted log begin right after `offset`). raft-rs sees entries here before they
-//! are durable; messages that promise durability are held back in `group`.
+//! Invariant: `entries` are contiguous and start right after the snapshot's index, or right after
+//! `offset` in a compacted log. raft-rs sees entries here before they are durable, and `group`
+//! holds back the messages that acknowledge them.
 use std::cell::Cell;
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-/// Entries kept behind a snapshot at most, so that a slow follower needs no snapshot.
+/// The maximum number of entries retained behind a snapshot, so that a slow follower can catch up
+/// without a snapshot.
 const KEEP_ENTRIES: usize = 500;
-/// Bytes of data that these may have together.
+/// The maximum total data size of the retained entries, in bytes.
 const KEEP_BYTES: usize = 8 << 20;
-/// A snapshot is made when this many entries were applied since the last one.
+/// The number of applied entries after which a new snapshot is taken.
 pub const SNAPSHOT_EVERY: u64 = 2000;
-/// The same, by bytes of their data: an entry may have four million.
+/// The size in bytes of applied entries after which a new snapshot is taken. A single entry may be
+/// as large as 4 MB.
 pub const SNAPSHOT_EVERY_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Default)]
 pub struct MemoryLog {
-    /// Term, vote and commit.
+    /// The term, vote and commit index.
     pub hard_state: HardState,
-    /// Voters and learners in force.
+    /// The current voters and learners.
     pub conf_state: ConfState,
-    /// The newest snapshot: what a follower far behind is sent.
+    /// The newest snapshot, which is sent to followers that are far behind.
     pub snapshot: Snapshot,
-    /// Index and term of the entry right before `entries`.
+    /// The index and term of the entry that precedes `entries`.
     offset: (u64, u64),
     entries: Vec<Entry>,
-    /// A newcomer needs a snapshot that knows of it.
+    /// Whether a new snapshot is required, for example because a new member is not in the current
+    /// one.
     wanted: Cell<bool>,
 }
 
 impl MemoryLog {
-    /// The log as it was on disk. `entries` may begin before the snapshot's index; its term and
-    /// commit count where the hard state knows less.
+    /// Restores the log from its persisted parts. `entries` may start before the snapshot's index.
+    /// The snapshot's term and index take precedence if the hard state is older.
     pub fn restore(hard_state: HardState, snapshot: Snapshot, mut entries: Vec<Entry>) -> Self {
         let meta = snapshot.get_metadata();
         let at = (meta.index, meta.term);
@@ -67,7 +70,7 @@ impl MemoryLog {
         self.entries.extend_from_slice(entries);
     }
 
-    /// A fresh snapshot is needed, however young the last one is.
+    /// Returns true if a new snapshot is required, regardless of the age of the last one.
     pub fn snapshot_is_wanted(&self) -> bool {
         self.wanted.get()
     }
@@ -77,7 +80,7 @@ impl MemoryLog {
         self.wanted.set(true);
     }
 
-    /// Replaces everything by a snapshot that the leader sent.
+    /// Replaces the whole log with a snapshot from the leader.
     pub fn install(&mut self, snapshot: Snapshot) {
         let meta = snapshot.get_metadata();
         self.offset = (meta.index, meta.term);
@@ -88,8 +91,8 @@ impl MemoryLog {
         self.snapshot = snapshot;
     }
 
-    /// Remembers a snapshot of our own and drops entries well behind it. Returns the first index
-    /// that is kept.
+    /// Stores a local snapshot and discards the entries that are far behind it. Returns the first
+    /// retained index.
     pub fn compact(&mut self, snapshot: Snapshot) -> u64 {
         let index = snapshot.get_metadata().index;
         self.wanted.set(false);
@@ -103,8 +106,8 @@ impl MemoryLog {
         self.first()
     }
 
-    /// Number of entries up to this index that stay for slow followers: the last ones, as far as they
-    /// are few and short enough.
+    /// Returns the number of entries up to `index` to retain for slow followers: the most recent
+    /// ones, within the count and size limits.
     fn kept_behind(&self, index: u64) -> u64 {
         let mut bytes = 0;
         let last = self.entries.iter().rev().skip_while(|entry| entry.index > index);
@@ -162,7 +165,8 @@ impl Storage for MemoryLog {
         Ok(self.last().0)
     }
 
-    /// A node that joined after the snapshot would refuse it: a fresh one is asked for.
+    /// Returns the snapshot to send to `to`. A node that joined after the snapshot was taken would
+    /// reject it, so a new one is requested in that case.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         let meta = self.snapshot.get_metadata();
         let names = |conf: &ConfState| conf.voters.contains(&to) || conf.learners.contains(&to);
@@ -179,7 +183,7 @@ impl Storage for MemoryLog {
 mod tests {
     use super::*;
 
-    /// Else it could vote twice in one term.
+    /// Otherwise the node could vote twice in one term.
     #[test]
     fn restored_log_knows_term_and_vote() {
         let hard_state = HardState { term: 7, vote: 3, ..HardState::default() };
@@ -187,7 +191,7 @@ mod tests {
         assert_eq!((log.hard_state.term, log.hard_state.vote), (7, 3));
     }
 
-    /// Entries up to this one, a new term with every thousand.
+    /// Returns a log with entries up to `last` and a new term every 1,000 entries.
     fn log_of(last: u64) -> MemoryLog {
         let entry = |index| Entry { index, term: 1 + index / 1_000, ..Entry::default() };
         let entries = (1..=last).map(entry).collect();
@@ -222,7 +226,7 @@ mod tests {
         assert_eq!([999, 1_000].map(|index| Storage::term(&log, index).ok()), [Some(1), Some(2)]);
     }
 
-    /// Five hundred of the longest would be two gigabytes.
+    /// Retaining 500 entries of the maximum size would take 2 GB.
     #[test]
     fn of_long_entries_fewer_are_kept_behind_a_snapshot() {
         let entry = |index| {
@@ -246,7 +250,8 @@ mod tests {
         assert_eq!((log.first(), log.last(), log.hard_state.commit), (701, (700, 2), 700));
     }
 
-    /// The commit index goes along with later writes: it may be behind the snapshot, or ahead of the entries.
+    /// The commit index is persisted along with later writes, so it may be behind the snapshot or
+    /// ahead of the entries.
     #[test]
     fn a_restored_log_counts_on_no_entry_that_it_lacks() {
         let restored = |commit| {

@@ -1,7 +1,8 @@
-//! Messages that no honest peer sends: raft-rs would end the process over it, so it is not let in.
+//! Rejects Raft messages that no correct peer sends and that would make raft-rs panic.
 //!
-//! Dropping a message is always safe in Raft: it is as if the network had lost it. What an honest
-//! peer sends is never dropped here: it acknowledges, commits and repeats only what this log holds.
+//! Dropping a message is always safe in Raft, because it is equivalent to message loss. A message
+//! from a correct peer is never dropped here, because such a peer acknowledges, commits and repeats
+//! only entries that this log contains.
 use std::collections::BTreeSet;
 
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
@@ -13,14 +14,15 @@ use super::log::MemoryLog;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
 
-/// No index and no term gets there: at a million a second it takes eight years.
-/// raft-rs adds to both.
+/// An upper bound for indexes and terms, which raft-rs increments. Reaching it would take eight
+/// years at one million increments per second.
 pub const PLACE_MAX: u64 = 1 << 48;
-/// Elections that a node can have missed: two weeks of them, one each second. Terms never fall again, so a member that
-/// names one close to [`PLACE_MAX`] would end the group for good.
+/// The maximum number of elections that a node may have missed: about two weeks at one per second.
+/// Terms never decrease, so a member that sent a term close to [`PLACE_MAX`] would disable the
+/// group permanently.
 const TERMS_MISSED_MAX: u64 = 1 << 20;
 
-/// The reason why this message must not be stepped; nothing when it may.
+/// Returns the reason why `message` must not be passed to raft-rs, or `None` if it is acceptable.
 pub fn rejection(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let from = message.from;
     let what = implausible(message)
@@ -46,7 +48,7 @@ fn implausible(message: &Message) -> Option<String> {
         .next()
 }
 
-/// A node that has just joined knows no term yet.
+/// Rejects a term that is too far ahead. A node that has just joined has no term yet and is exempt.
 fn leaves_terms_out(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let (known, term) = (raft.term, message.term);
     let is_far = known > 0 && term > known.saturating_add(TERMS_MISSED_MAX);
@@ -81,7 +83,8 @@ fn is_empty(message: &Message) -> Option<String> {
     message.entries.is_empty().then(|| String::from("has nothing in it"))
 }
 
-/// A message that is passed on to the leader has none; raft-rs stops over passing on one that has.
+/// Rejects a message that has a term although it must be forwarded to the leader. raft-rs panics
+/// when it forwards such a message.
 fn has_a_term(message: &Message) -> Option<String> {
     let term = message.term;
     (term != 0).then(|| format!("is of term {term}, and what is passed on has none"))
@@ -98,7 +101,8 @@ fn is_too_deep(message: &Message) -> Option<String> {
     Some(format!("proposes an entry in which {why}"))
 }
 
-/// A member proposes in its own name, never a membership, and never what the arbiter alone decides.
+/// Rejects a proposal that is made in another member's name, changes the membership, or is reserved
+/// for the arbiter.
 fn not_its_own(message: &Message) -> Option<String> {
     let from = message.from;
     let wrong = |entry: &Entry| {
@@ -108,7 +112,7 @@ fn not_its_own(message: &Message) -> Option<String> {
             use Command::{
                 DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter,
             };
-            // Else a member that is being removed could keep itself in.
+            // Otherwise a member that is being removed could cancel its removal.
             let is_of_members =
                 matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });
             is_of_members
@@ -119,20 +123,23 @@ fn not_its_own(message: &Message) -> Option<String> {
     message.entries.iter().any(wrong).then(|| String::from("proposes what is not its own to say"))
 }
 
-/// A node that does not lead, or no longer leads once it knows this term, would pass that on.
+/// Rejects a transfer request unless this node is the leader in the message's term. Any other node
+/// would forward the request.
 fn asks_who_cannot(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let leads = raft.state == StateRole::Leader && message.term <= raft.term;
     (!leads).then(|| String::from("asks for a transfer of what is not held here"))
 }
 
-/// An honest answer comes after the write: a vote is asked for when everything here is on disk. (A
-/// leader already gets the other answers while it writes its first entry.)
+/// Rejects a message that could make this node leader before its log is persisted. A node requests
+/// votes only when its log is on disk, so a correct response arrives after the write. A leader is
+/// exempt, because it receives the remaining responses while it writes its first entry.
 fn makes_leader_too_early(raft: &Raft<MemoryLog>) -> Option<String> {
     let too_early = raft.state != StateRole::Leader && is_unwritten(raft);
     too_early.then(|| String::from("would make a leader of what is not written yet"))
 }
 
-/// raft-rs stops over a leader whose log is not on disk.
+/// Returns true if the log has entries that are not persisted. raft-rs panics if such a node
+/// becomes leader.
 pub fn is_unwritten(raft: &Raft<MemoryLog>) -> bool {
     raft.raft_log.last_index() != raft.raft_log.persisted
 }
@@ -142,8 +149,8 @@ fn beyond(raft: &Raft<MemoryLog>, index: u64) -> Option<String> {
     (index > last).then(|| format!("counts on entry {index}, and the log here ends at {last}"))
 }
 
-/// Entries that are committed here never become others; and raft-rs takes an entry that is not
-/// there for one of term 0, so nothing comes after an entry of no term.
+/// Rejects an append that would change a committed entry or that follows an entry of term 0.
+/// raft-rs reports term 0 for a missing entry, so no valid append follows one.
 fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let log = &raft.raft_log;
     if message.index > 0 && message.log_term == 0 {
@@ -157,7 +164,8 @@ fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String>
     Some(format!("has another entry {other} than the one that is committed here"))
 }
 
-/// There is a voter, no id occurs twice, and no change is half done.
+/// Returns true if the configuration has a voter, has no duplicate or zero ID, and is not a joint
+/// configuration.
 pub fn can_be(membership: &ConfState) -> bool {
     let all: Vec<u64> = membership.voters.iter().chain(&membership.learners).copied().collect();
     let different: BTreeSet<u64> = all.iter().copied().collect();
@@ -168,7 +176,7 @@ pub fn can_be(membership: &ConfState) -> bool {
     !(membership.voters.is_empty() || twice || joint || different.contains(&0))
 }
 
-/// It must be a cluster's state, with a membership that can be.
+/// Rejects a snapshot that is not a cluster state with a valid membership.
 fn unfit_snapshot(message: &Message) -> Option<String> {
     let snapshot = message.get_snapshot();
     let meta = snapshot.get_metadata();

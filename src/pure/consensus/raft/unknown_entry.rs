@@ -1,16 +1,17 @@
-//! An entry of a later version is never skipped: this member stops, and the others go on.
+//! Halts this member when it receives an entry or snapshot from a newer version. Such data is never
+//! skipped, and the other members continue.
 use raft::eraftpb::{Message, MessageType};
 use serde_json::Value;
 
 use super::message_filter::can_be;
 use crate::cluster::state::ClusterState;
 
-/// Something that was agreed on and is not known to this version.
+/// A committed entry or snapshot that this version cannot interpret.
 #[derive(Debug)]
 pub struct Unknown {
-    /// The entry or snapshot.
+    /// A description of the entry or snapshot.
     what: String,
-    /// The part of it that is not known.
+    /// The part that could not be interpreted.
     why: String,
 }
 
@@ -19,7 +20,7 @@ impl Unknown {
         Unknown { what: what.into(), why: why.to_string() }
     }
 
-    /// The sentence with which the process ends.
+    /// Returns the error message with which the process exits.
     pub fn sentence(&self) -> String {
         let version = env!("CARGO_PKG_VERSION");
         let Unknown { what, why } = self;
@@ -30,8 +31,9 @@ impl Unknown {
         )
     }
 
-    /// A snapshot that is a cluster's state in all but what this version knows. Looked for before
-    /// it is taken in, so that what is on the disk stays what this version can read.
+    /// Detects a snapshot that looks like a valid cluster state but contains data unknown to this
+    /// version. The check runs before the snapshot is installed, so that the data on disk stays
+    /// readable by this version.
     pub fn in_snapshot(message: &Message) -> Option<Unknown> {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return None;
@@ -53,7 +55,8 @@ mod tests {
 
     use super::*;
 
-    /// Any other is only not believed: else its sender could end each member.
+    /// Any other unreadable snapshot is only rejected. Otherwise its sender could halt every
+    /// member.
     #[test]
     fn only_a_state_with_more_in_it_is_of_a_later_version() {
         let is_later = |voters: &[u64], state: &Value| {

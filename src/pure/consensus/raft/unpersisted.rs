@@ -1,14 +1,15 @@
-//! Messages that promise what is not on the disk yet, held back until it is.
+//! Holds back messages until the writes that they acknowledge are durable.
 //!
-//! Invariant: while a term or a vote waits for the disk, no message leaves at all; while entries
-//! wait, only those that do not promise them, and a follower's heartbeat answers.
+//! Invariant: while a term or a vote is being written, no message is sent. While entries are being
+//! written, only messages that do not acknowledge them and a follower's heartbeat responses are
+//! sent.
 use std::collections::VecDeque;
 
 use raft::eraftpb::{Message, MessageType};
 
 use crate::cluster::Millis;
 
-/// The unfinished writes, and the messages behind each.
+/// The pending writes and the messages that wait for each.
 #[derive(Default)]
 pub struct HeldBack {
     pending: VecDeque<Pending>,
@@ -23,47 +24,48 @@ struct Pending {
     messages: Vec<Message>,
 }
 
-/// One Ready of raft-rs, as far as messages depend on it.
+/// The properties of a raft-rs `Ready` that determine when its messages may be sent.
 pub struct Made {
-    /// Of the Ready.
+    /// The sequence number of the `Ready`.
     pub number: u64,
-    /// It goes to the disk.
+    /// Whether the `Ready` requires a disk write.
     pub wrote: bool,
-    /// A term or vote is in it.
+    /// Whether the write contains a new term or vote.
     pub vote: bool,
-    /// The index of a snapshot that the leader sent.
+    /// The index of the snapshot received from the leader, if any.
     pub snapshot: Option<u64>,
-    /// Messages that do not depend on the own write.
+    /// Messages that do not depend on this node's write.
     pub at_once: Vec<Message>,
-    /// Messages that do.
+    /// Messages that depend on this node's write.
     pub later: Vec<Message>,
 }
 
 /// Writes that became durable.
 #[derive(Default)]
 pub struct Released {
-    /// The last Ready that is durable now; `None`: none is that was not before.
+    /// The number of the last `Ready` that became durable, or `None` if none did.
     pub last: Option<u64>,
-    /// The index of the newest snapshot among them.
+    /// The index of the newest snapshot among these writes.
     pub installed: Option<u64>,
-    /// Those that may leave.
+    /// Messages that may now be sent.
     pub messages: Vec<Message>,
 }
 
 impl HeldBack {
-    /// Since when the oldest unfinished write waits for the disk.
+    /// Returns the time at which the oldest pending write was issued.
     pub fn stuck_since(&self) -> Option<Millis> {
         self.pending.iter().find(|p| p.wrote).map(|p| p.since)
     }
 
-    /// A snapshot of the leader waits for the disk.
+    /// Returns true if a snapshot from the leader is still being written.
     pub fn installs_snapshot(&self) -> bool {
         self.pending.iter().any(|p| p.snapshot.is_some())
     }
 
-    /// The messages that may leave at once, and whether nothing waits for the disk.
+    /// Returns the messages that may be sent immediately, and true if no write is pending.
     pub fn admit(&mut self, now: Millis, made: Made) -> (Vec<Message>, bool) {
-        // As a rule nothing waits for the disk, and all messages are of one kind: they leave as they are.
+        // Fast path: usually no write is pending and all messages are of one kind, so they are
+        // returned unchanged.
         let is_durable = !made.wrote && self.pending.is_empty();
         if is_durable && made.later.is_empty() {
             return (made.at_once, true);
@@ -90,7 +92,7 @@ impl HeldBack {
         (leave, is_durable)
     }
 
-    /// The write of this number, and all before it, are durable.
+    /// Releases the messages that were waiting for write `number` or an earlier write.
     pub fn release(&mut self, number: u64) -> Released {
         let mut released = Released::default();
         while let Some(front) = self.pending.front() {
@@ -110,7 +112,8 @@ impl HeldBack {
 mod tests {
     use super::*;
 
-    /// One message that depends on nothing, one that says that this node lives, and one that promises.
+    /// Returns a batch with one independent message, one heartbeat response and one append
+    /// response.
     fn made(number: u64, wrote: bool, vote: bool) -> Made {
         let message = |kind| {
             let mut message = Message::default();

@@ -1,9 +1,11 @@
-//! Recovery after a majority is lost for ever: the log with which the survivor goes on alone.
+//! Recovers from the permanent loss of a majority by building the log with which one survivor
+//! continues alone.
 //!
-//! Everything in the survivor's log counts, also entries that no other node confirmed: the nodes
-//! that could object are gone. The result is a snapshot whose only voter is the survivor, of a
-//! cluster whose epoch is one higher and whose id names the survivor: nodes that were left behind,
-//! and another survivor that was recovered too, are refused by the handshake.
+//! Every entry in the survivor's log is treated as committed, even if no other node acknowledged
+//! it, because the nodes that could contradict it are gone. The result is a snapshot in which the
+//! survivor is the only voter. The cluster epoch is incremented and the cluster ID includes the
+//! survivor's ID, so the handshake refuses the old nodes and any other survivor that was also
+//! recovered.
 use std::collections::BTreeSet;
 
 use raft::eraftpb::{
@@ -21,43 +23,45 @@ use crate::consensus::raft::entry::{Admission, change_of, payload};
 use crate::consensus::raft::log::MemoryLog;
 use crate::problem::{Problem, ResultExt};
 
-/// Stands between a cluster's first id and what recoveries added to it.
+/// The separator between a cluster's original ID and the suffix added by a recovery.
 const RECOVERED_MARK: char = '+';
 
-/// The findings of a recovery, and the log that it puts in their place.
+/// A summary of the old Raft log, and the log that replaces it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovery {
-    /// The newest term that the log knows; the new one is one higher.
+    /// The highest term in the old log. The new term is one higher.
     pub term: u64,
-    /// Of the last entry; the snapshot stands there.
+    /// The index of the last entry, at which the snapshot is taken.
     pub last_index: u64,
-    /// Of the last entry, too: of two logs the one with the higher knows more, whatever their length.
+    /// The term of the last entry. Of two logs, the one with the higher last term is more up to
+    /// date, regardless of length.
     pub last_term: u64,
-    /// Ids and names of the voters before; the name is empty where the log no longer has it.
+    /// The IDs and names of the previous voters. A name is empty if the log no longer contains it.
     pub voters_before: Vec<(RaftId, String)>,
-    /// Ids and names of the learners before.
+    /// The IDs and names of the previous learners.
     pub learners_before: Vec<(RaftId, String)>,
-    /// Names of the synchronous set, if the survivor was not in it: data may be missing.
+    /// The members of the synchronous set, if the survivor was not in it and may therefore lack
+    /// data.
     pub not_synchronous: Option<Vec<String>>,
-    /// The state that the survivor goes on with, its only voter.
+    /// The state with which the survivor continues as the only voter.
     pub snapshot: Snapshot,
-    /// Of the new term.
+    /// The hard state for the new term.
     pub hard_state: HardState,
-    /// Of the cluster's new generation.
+    /// The founding record for the new cluster epoch.
     pub founding_record: FoundingRecord,
 }
 
-/// The cluster's id without what recoveries added.
+/// Returns the cluster ID without any recovery suffix.
 pub fn first_id(cluster_id: &str) -> &str {
     cluster_id.split(RECOVERED_MARK).next().unwrap_or(cluster_id)
 }
 
-/// The id of a cluster that the node `id` goes on with alone, after so many recoveries.
+/// Returns the cluster ID after the node `id` has performed recovery number `epoch`.
 pub(crate) fn later_id(cluster_id: &str, epoch: u64, id: RaftId) -> String {
     format!("{}{RECOVERED_MARK}{epoch}.{id:x}", first_id(cluster_id))
 }
 
-/// The number of recoveries that an id tells; 0: none.
+/// Returns the number of recoveries encoded in a cluster ID, or 0 if there were none.
 pub(crate) fn epoch_of(cluster_id: &str) -> u64 {
     let added = cluster_id.split_once(RECOVERED_MARK).and_then(|(_, added)| added.split_once('.'));
     added.and_then(|(epoch, _)| epoch.parse().ok()).unwrap_or(0)
@@ -66,7 +70,7 @@ pub(crate) fn epoch_of(cluster_id: &str) -> u64 {
 /// Makes the node `id` the only voter of the cluster in `log`.
 ///
 /// # Errors
-/// One sentence: this node was never in a cluster, or is no member of it any more.
+/// Returns an error if this node was never in a cluster or is no longer a member.
 pub fn recover(
     id: RaftId,
     log: &MemoryLog,
@@ -112,13 +116,14 @@ pub fn recover(
 
 fn not_synchronous(cluster: &ClusterState, own: &Member) -> Option<Vec<String>> {
     let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty())?;
-    // With a quorum no standby alone is known to hold everything.
+    // With quorum commit, no single standby is known to have all commits.
     let listed = sync.quorum == 0 && sync.sync_standby.contains(&own.name);
     let named = sync.leader == own.name || listed;
     (!named).then(|| [std::slice::from_ref(&sync.leader), &sync.sync_standby].concat())
 }
 
-/// The lease stays: the new arbiter waits until it is over, and so until its guard has acted.
+/// Reduces the cluster state to the single member `id`. The lease is kept, so the new arbiter waits
+/// until it has expired and the holder's guard has acted.
 pub(crate) fn alone(
     cluster: &mut ClusterState,
     (id, own): (RaftId, Member),
@@ -139,8 +144,8 @@ pub(crate) fn alone(
     });
 }
 
-/// In a pause no member would be chosen to lead. And it keeps the lease of a leader that is no member any more, so that
-/// the operator could not even say that it is down.
+/// Ends any pause, because no leader is elected during a pause. A pause would also retain the lease
+/// of a leader that is no longer a member, which the operator could then not even declare down.
 fn end_pause(cluster: &mut ClusterState) {
     cluster.pause = None;
     if let Some(Value::Object(config)) = &mut cluster.config {
@@ -148,7 +153,8 @@ fn end_pause(cluster: &mut ClusterState) {
     }
 }
 
-/// The state at this place of the log, with the node `id` as the only voter.
+/// Returns a snapshot of `cluster` at the given index and term, with the node `id` as the only
+/// voter.
 pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState) -> Snapshot {
     let mut conf = ConfState::default();
     conf.set_voters(vec![id]);
@@ -160,16 +166,16 @@ pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState
     snapshot
 }
 
-/// The state after every entry of the log. That the last of them were agreed on is not always on
-/// this disk: the commit index goes along with the next write.
+/// Returns the state after applying every entry of the log. The commit index is persisted only with
+/// the next write, so the disk may not record that the last entries were committed.
 ///
 /// # Errors
-/// One sentence: the snapshot or the log cannot be read.
+/// Returns an error if the snapshot or the log cannot be read.
 pub fn last_state(log: &MemoryLog) -> Result<ClusterState, Problem> {
     Told::of(log).map(|told| told.cluster)
 }
 
-/// The state and the membership after the entries of the log.
+/// The cluster state and membership that result from replaying the log.
 #[derive(Default)]
 struct Told {
     cluster: ClusterState,
@@ -283,7 +289,8 @@ mod tests {
         assert_eq!(lacks("b", 1, &["b", "c"]), "a b c", "another may hold more");
     }
 
-    /// Its own log said that it was no member, and it could not go on alone.
+    /// If replay ignored a join by token, the node would not be a member according to its log and
+    /// could not be recovered.
     #[test]
     fn a_node_that_joined_by_a_token_is_a_member_like_others() {
         for token in [None, Some(NodeKey([7; 32]))] {
@@ -312,7 +319,8 @@ mod tests {
         assert_eq!((told.cluster.applied, told.cluster.config), (5, Some(json!({}))));
     }
 
-    /// Its lease may be another's by now, or another leader go on by its promise. Promise P1.
+    /// The lease may belong to another node by now, or another leader may be relying on the promise
+    /// (P1).
     #[test]
     fn a_node_that_goes_on_alone_keeps_to_what_it_gave_away() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
@@ -325,7 +333,8 @@ mod tests {
         assert_eq!((after.relinquished_epoch, after.promise), (relinquished_epoch, promise));
     }
 
-    /// The leader was lost with the majority, in a pause: no member could ever lead again. Promise P7.
+    /// If the leader was lost together with the majority during a pause, no member could ever
+    /// become leader again (P7).
     #[test]
     fn a_pause_ends_where_a_node_goes_on_alone() {
         let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));

@@ -1,9 +1,9 @@
-//! The state of a cluster as a file, for `surus snapshot` (CON-14), and the log with which one node begins a new
-//! cluster out of it.
+//! Saves the cluster state to a file for `surus snapshot` (CON-14), and builds the Raft log with
+//! which one node starts a new cluster from that file.
 //!
-//! The new cluster is a later generation of the old one, as after `surus recover`: members of the old one that come
-//! back are refused by the handshake, and told what to do. They believe it by a key that is in the file, and that one
-//! of them has signed.
+//! As after `surus recover`, the new cluster is a later generation of the old one. The handshake
+//! refuses returning members of the old cluster and sends them instructions. They authenticate that
+//! message with a key that is stored in the file and signed by one of them.
 use raft::eraftpb::{HardState, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,72 +16,74 @@ use crate::cluster::state::{ClusterState, Initialize, Member};
 use crate::consensus::membership::founding::FoundingRecord;
 use crate::problem::{Problem, problem};
 
-/// Version of this file's form.
+/// The version of the file format.
 const FORMAT: u64 = 1;
-/// The key of the checksum over everything else.
+/// The JSON key of the checksum, which covers all other fields.
 const SUM: &str = "sha256";
-/// Added to the numbers of the last grant and the last recovery: the old cluster may have gone on after it was saved,
-/// and a guard of this host may still be armed for one of its leases.
+/// The amount added to the lease epoch and the cluster epoch on restore. The old cluster may have
+/// continued after the snapshot was saved, and a guard on this host may still be armed for one of
+/// its leases.
 const EPOCHS_AHEAD: u64 = 1000;
-/// Timelines that the old cluster may have begun after it was saved. Few: PostgreSQL looks for a history file of each.
+/// The number of timelines that the old cluster may have started after the snapshot was saved. It
+/// is small because PostgreSQL looks for a history file for each one.
 const TIMELINES_AHEAD: u32 = 10;
 
-/// The content of the file.
+/// The contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Saved {
     format: u64,
-    /// Version of Surus that wrote it.
+    /// The version of Surus that wrote the file.
     pub surus: String,
-    /// Namespace and scope.
+    /// The namespace and scope.
     pub scope: String,
-    /// Identity of Raft's group.
+    /// The ID of the Raft cluster.
     cluster_id: String,
-    /// Wall clock, ISO 8601.
+    /// The wall-clock time of the snapshot, in ISO 8601 format.
     pub at: String,
-    /// The replicated state, its members without their keys.
+    /// The replicated state, without the members' keys.
     pub state: ClusterState,
-    /// The file's own key; `None`: the member that saved it had none, or did not answer.
+    /// The file's key, or `None` if the member that saved the file had no key or did not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<SnapshotKey>,
 }
 
-/// A key that was drawn for one file. A cluster that begins with that file proves by it that it goes on in place of
-/// the old one.
+/// A key generated for one snapshot file. A cluster restored from that file uses it to prove that
+/// it supersedes the old cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SnapshotKey {
-    /// The private half, which is enough to end the old cluster.
+    /// The private key. Possession of it is enough to halt the old cluster.
     pub secret: [u8; 32],
     /// The signature of the member that saved the file.
     pub voucher: Voucher,
 }
 
-/// The signature of a member under the key of a file.
+/// A member's signature over the key of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voucher {
-    /// The public half of the file's key.
+    /// The public key of the file.
     pub key: NodeKey,
-    /// By the member's key, in base64.
+    /// The signature made with the member's key, in base64.
     pub signature: String,
 }
 
-/// What a node that begins with a saved state has on its disk.
+/// The on-disk state of a node that starts from a saved snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Restoration {
     /// The state, with this node as the only voter.
     pub snapshot: Snapshot,
-    /// Of the first term.
+    /// The hard state for the first term.
     pub hard_state: HardState,
-    /// Of the new cluster.
+    /// The founding record of the new cluster.
     pub founding_record: FoundingRecord,
-    /// The key of the file.
+    /// The key of the snapshot file.
     pub key: Option<SnapshotKey>,
 }
 
 impl Saved {
-    /// The state as it is to be saved now.
+    /// Creates a snapshot of the current cluster state.
     ///
     /// # Errors
-    /// There is no cluster yet.
+    /// Returns an error if the cluster has not been initialized.
     pub fn new(
         cluster: &ClusterState,
         (scope, cluster_id): (String, String),
@@ -99,27 +101,29 @@ impl Saved {
         Ok(Saved { format: FORMAT, surus, scope, cluster_id, at: wall, state, key })
     }
 
-    /// The same with a key of its own.
+    /// Returns this snapshot with the given key.
     pub fn with_key(self, key: Option<SnapshotKey>) -> Saved {
         Saved { key, ..self }
     }
 
-    /// True where a cluster that begins with it can prove that it goes on in place of the old one.
+    /// Returns true if a cluster restored from this snapshot can prove that it supersedes the old
+    /// cluster.
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }
 
-    /// As JSON with its checksum.
+    /// Returns the snapshot as JSON, including its checksum.
     pub fn sealed(&self) -> Value {
         let mut value = serde_json::to_value(self).expect("a state is plain data");
         value[SUM] = sum(&value).into();
         value
     }
 
-    /// Reads what [`sealed`](Saved::sealed) made.
+    /// Parses the output of [`sealed`](Saved::sealed).
     ///
     /// # Errors
-    /// One sentence: it is cut off, damaged, of a later version, or something else.
+    /// Returns an error if the text is truncated, corrupted, from a later version, or not a
+    /// snapshot.
     pub fn read(text: &str) -> Result<Saved, Problem> {
         let mut value: Value =
             serde_json::from_str(text).map_err(|error| match error.is_eof() {
@@ -155,7 +159,7 @@ impl Saved {
         alone(&mut cluster, (id, own), reason, wall);
         cluster.epoch += EPOCHS_AHEAD;
         cluster.timeline += TIMELINES_AHEAD;
-        // All this was about the old members, and about how far their leader was.
+        // These fields describe the old members and their leader's WAL position.
         cluster.lease = None;
         cluster.status = Default::default();
         cluster.removing.clear();
@@ -179,7 +183,7 @@ impl Saved {
     }
 }
 
-/// Over the JSON without white space: a file may be formatted anew.
+/// Returns the SHA-256 of the JSON without whitespace, so that the file may be reformatted.
 fn sum(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string());
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -221,7 +225,8 @@ mod tests {
         Saved::new(&cluster, names, "then".into()).expect("it exists")
     }
 
-    /// Nor tokens: one that was spent or taken back since would let a node into the new cluster.
+    /// Tokens are not saved either. A token that was used or revoked after the snapshot would
+    /// otherwise admit a node to the new cluster.
     /// Spec: CON-14.
     #[test]
     fn a_snapshot_is_read_as_it_was_saved_and_holds_no_keys() {
@@ -269,7 +274,8 @@ mod tests {
         assert!(state.may_grant() && state.decisions[0].reason.contains("restore"));
     }
 
-    /// The data that are left are older, as a rule: no member would lead. Promise P7.
+    /// The surviving data is usually older than the old leader's position, so no member would be
+    /// eligible to become leader (P7).
     #[test]
     fn the_new_cluster_is_not_measured_by_the_old_leader() {
         let mut saved = saved();

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Who counts serials up is not believed.
+/// Guessing the next serial is not enough to forge an acknowledgment.
 /// Spec: SEC-9.
 #[test]
 fn only_what_was_sent_with_a_beat_answers_it() {
@@ -15,7 +15,7 @@ fn only_what_was_sent_with_a_beat_answers_it() {
     assert_ne!(nonce, elsewhere);
 }
 
-/// Only a later deadline has to be told to the guard.
+/// The guard needs to be notified only when the deadline moves later.
 #[test]
 fn promises_of_others_move_the_deadline_forward_alone() {
     let mut holder = Held::new(4, 7);
@@ -27,8 +27,9 @@ fn promises_of_others_move_the_deadline_forward_alone() {
     assert_eq!(holder.deadline(), Some(8_000 - MARGIN_MS));
 }
 
-/// Of a lease under 30 s a renewal under 2 s is answered: the deadline moves back, and only
-/// when the host has reported that the guard is bound to it may the log know.
+/// A renewal with a ttl of 2 s is acknowledged for a lease with a ttl of 30 s, so the deadline
+/// moves earlier. The new ttl may be committed only after the host reports that the guard enforces
+/// this deadline.
 #[test]
 fn a_shorter_ttl_counts_from_its_first_answer_and_binds_the_guard_first() {
     let mut holder = Held::new(4, 7);
@@ -55,7 +56,8 @@ fn a_holder_with_a_watchdog_renews_its_lease_more_often() {
     assert!(!holder.is_due(1_749, 6_000) && holder.is_due(1_750, 6_000));
 }
 
-/// Else a machine could be reset while its guard lets PostgreSQL write, until two more renewals are answered.
+/// Otherwise the watchdog could reset the machine while the guard still allows writes, until two
+/// more renewals are acknowledged.
 #[test]
 fn a_reserve_counts_for_the_deadline_in_force() {
     let mut holder = Held::new(4, 7);
@@ -92,7 +94,8 @@ fn of_many_renewals_the_oldest_is_forgotten() {
     assert!(!counts(0) && counts(1));
 }
 
-/// It would set the deadline back, and the guard would stop PostgreSQL for nothing.
+/// A stale acknowledgment would move the deadline earlier, and the guard would stop PostgreSQL
+/// unnecessarily.
 #[test]
 fn an_answer_that_a_later_one_has_overtaken_counts_for_nothing() {
     let mut holder = Held::new(4, 7);
@@ -101,8 +104,8 @@ fn an_answer_that_a_later_one_has_overtaken_counts_for_nothing() {
     assert_eq!(holder.deadline(), Some(8_000 - MARGIN_MS));
 }
 
-/// The host has not said yet that the guard has left the deadline of the longer ttl: until then the log must not
-/// agree on the shorter one. Promise P1.
+/// Until the host reports that the guard has dropped the deadline of the longer ttl, the shorter
+/// ttl must not be committed (P1).
 #[test]
 fn a_guard_is_bound_to_no_ttl_that_followed_its_last_report() {
     let mut holder = Held::new(4, 7);

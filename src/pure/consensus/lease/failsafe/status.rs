@@ -1,18 +1,19 @@
-//! The promises that a leader goes on by, as operators see them.
+//! Summarizes for operators the failsafe promises on which a leader depends.
 use super::Failsafe;
 use crate::cluster::Millis;
 use crate::consensus::context::Context;
 use crate::view::Promises;
 
 impl Failsafe {
-    /// The promises so far; `None` while an arbiter answers, and where the mode is off. `deadline`: that of the lease,
-    /// until which all have promised if it rests on them.
+    /// Returns the promises received so far, or `None` if an arbiter is responding or the mode is
+    /// off. `deadline` is the lease deadline. If the lease depends on promises, every member has
+    /// promised until at least that time.
     pub fn shown(&self, ctx: &Context, deadline: Option<Millis>) -> Option<Promises> {
         if self.rounds.is_empty() && !self.is_active() {
             return None;
         }
         let mut shown = Promises { since: self.since, ..Promises::default() };
-        // An answer that is not there when the next renewal leaves is late.
+        // A response is late if it has not arrived when the next renewal is sent.
         let is_late = self.rounds.len() > 1;
         for id in self.others(ctx)? {
             let mut newest = self.rounds.values().rev();
@@ -37,7 +38,7 @@ mod tests {
     use crate::consensus::context::Example;
     use crate::consensus::lease::Renewal;
 
-    /// The operator has to know whose silence stops the leader.
+    /// The operator needs to know which unresponsive member will cause the leader to stop.
     /// Spec: FS-29.
     #[test]
     fn the_member_whose_promise_is_missing_is_named() {

@@ -1,20 +1,21 @@
-//! Proposals that a holder makes about its own lease, each repeated until the log has it.
+//! The proposals that a holder makes about its lease. Each is repeated until it is committed.
 use super::Holder;
 use crate::cluster::Millis;
 use crate::cluster::state::Lease;
 use crate::cluster::state::command::Command;
 use crate::consensus::context::Context;
 
-/// A proposal that was not applied is made again after this long.
+/// The interval in ms after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
-/// A flow waits no longer for the answer to its own release, in ms.
+/// The maximum time in ms that a flow waits for the result of its release.
 const RELEASE_MS_MAX: Millis = 12_000;
 
 impl Holder {
-    /// The proposal that the configuration's ttl counts, when it is due. A shorter one only while
-    /// our guard is bound to it and its deadline is ahead: from then on an arbiter may respect the
-    /// lease for no longer, and a guard that learns of a deadline that has passed still needs its
-    /// time to stop PostgreSQL.
+    /// Returns a proposal to apply the configured ttl to the lease, if one is due.
+    ///
+    /// A shorter ttl is proposed only while the guard enforces it and the deadline is still in the
+    /// future. Once it is committed, an arbiter may honor the lease for only that long, and a guard
+    /// that receives an expired deadline still needs time to stop PostgreSQL.
     pub fn retime(&mut self, ctx: &Context) -> Option<Command> {
         let lease = ctx.cluster.lease.as_ref()?;
         let held = self.held.as_ref()?;
@@ -32,8 +33,8 @@ impl Holder {
         is_due.then_some(Command::Retime { epoch, ttl_ms: wanted, expected })
     }
 
-    /// The proposal that a pause is over, when it is due: the operator has resumed, and our guard is bound to a
-    /// deadline again.
+    /// Returns a proposal to end the pause, if one is due: the operator has resumed the cluster,
+    /// and the guard enforces a deadline again.
     pub fn end_pause(&mut self, ctx: &Context) -> Option<Command> {
         let resumed = ctx.cluster.pause.as_ref()?.resumed?;
         let (lease, held) = (ctx.cluster.lease.as_ref()?, self.held.as_ref()?);
@@ -44,8 +45,8 @@ impl Holder {
         is_due.then_some(Command::EndPause { epoch: held.epoch, resumed })
     }
 
-    /// The release of a lease that this node gave back before, when it got lost: else it runs out by itself, but in a
-    /// pause no lease does.
+    /// Repeats a lease release that was lost. This is needed only during a pause, when leases do
+    /// not expire.
     pub fn give_back_again(&mut self, ctx: &Context) -> Option<Command> {
         let counts_no_more = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) <= self.relinquished_epoch
@@ -66,9 +67,9 @@ impl Holder {
         Some(Command::Release { epoch, reason, shutdown: None, hand_over_to, carried_out: false })
     }
 
-    /// The proposal that names the members that may lead next, when it is due. Not while our lease rests on
-    /// promises: a member that is named then has given none, and an arbiter may respect the lease
-    /// for less long.
+    /// Returns a proposal that updates the failsafe members, if one is due. Nothing is proposed
+    /// while the lease depends on promises, because a newly added member has not promised anything
+    /// and an arbiter may let the lease expire sooner.
     pub fn name_members(&mut self, ctx: &Context) -> Option<Command> {
         let held = self.held.as_ref().filter(|held| held.is_live(ctx.now))?;
         let counts = !self.promised.bars(held.epoch, ctx.now) && !self.failsafe.is_active();
@@ -76,7 +77,8 @@ impl Holder {
     }
 }
 
-/// True when this proposal was not made within [`REPEAT_MS`]; then it counts as made.
+/// Returns true if `proposal` was not made within the last [`REPEAT_MS`], and in that case records
+/// it as made.
 fn is_due<P: PartialEq>(made: &mut Option<(P, Millis)>, proposal: P, now: Millis) -> bool {
     let rests = made.as_ref().is_some_and(|(known, at)| *known == proposal && now < at + REPEAT_MS);
     if !rests {

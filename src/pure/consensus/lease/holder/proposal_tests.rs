@@ -1,4 +1,4 @@
-//! What a holder sends and proposes, and when.
+//! Tests which renewals and proposals a holder sends, and when.
 use serde_json::{Value, json};
 
 use super::*;
@@ -6,7 +6,7 @@ use crate::cluster::NEVER;
 use crate::cluster::state::{ClusterState, Failsafe as Known, Member, Pause, Purpose};
 use crate::consensus::context::{Example, Role};
 
-/// Node 1 holds the lease of epoch 4, for six seconds, and node 3 arbitrates.
+/// Returns a cluster in which node 1 holds a 6 s lease of epoch 4 and node 3 is the arbiter.
 fn led(config: Value) -> Example {
     let mut example = Example::of(ClusterState {
         lease: Some(Lease::new(1, 4, 6_000, Purpose::Lead)),
@@ -18,7 +18,8 @@ fn led(config: Value) -> Example {
     example
 }
 
-/// A holder whose first renewal, of this time, was answered; its guard is not bound to that.
+/// Returns a holder whose first renewal, sent at `sent`, was acknowledged. Its guard does not
+/// enforce the deadline yet.
 fn answered(example: &Example, sent: Millis) -> Holder {
     let (mut holder, mut out) = (Holder::default(), Outbox::default());
     let ctx = example.at(sent);
@@ -27,7 +28,7 @@ fn answered(example: &Example, sent: Millis) -> Holder {
     holder
 }
 
-/// The same, once its guard is bound.
+/// Returns a holder with an acknowledged renewal whose deadline the guard enforces.
 fn holding(example: &Example, sent: Millis) -> Holder {
     let mut holder = answered(example, sent);
     let deadline = holder.deadline().expect("it is live");
@@ -76,8 +77,8 @@ fn the_end_of_a_pause_is_proposed_when_the_guard_has_a_deadline() {
     assert_eq!(holder.end_pause(&example.at(3_100)), None, "nobody has resumed");
 }
 
-/// A holder that was cut off learns of a pause when that may be over: the operator has said that it was down, which its
-/// guard had seen to, and another member leads. Promise P1.
+/// A partitioned holder may learn of a pause after it has ended. By then its guard has stopped
+/// PostgreSQL, the operator has declared it down, and another member is the leader (P1).
 /// Spec: PA-31.
 #[test]
 fn the_entry_of_a_pause_alone_takes_no_deadline() {
@@ -92,7 +93,8 @@ fn the_entry_of_a_pause_alone_takes_no_deadline() {
     assert_eq!(holder.write_deadline(9_000), Some((4, NEVER)));
 }
 
-/// In a pause no lease ends by time: an entry that got lost would keep the cluster without a leader.
+/// Leases do not expire during a pause, so a lost release entry would leave the cluster without a
+/// leader.
 #[test]
 fn a_lease_that_was_given_back_in_vain_is_given_back_again() {
     let mut example = led(json!({}));
@@ -118,7 +120,8 @@ fn a_lease_that_was_given_back_in_vain_is_given_back_again() {
     assert!(!given_back(30_000) && !given_back(54_000), "that one still counts on its lease");
 }
 
-/// It may lead as soon as the lease is over by the arbiter's clock, and has promised nothing.
+/// A new member has promised nothing, and may become leader as soon as the lease expires on the
+/// arbiter's clock.
 #[test]
 fn a_leader_that_goes_on_by_promises_names_no_other_member() {
     let mut example = led(json!({"failsafe_mode": true}));
@@ -151,7 +154,8 @@ fn a_renewal_is_due_in_time_and_at_once_after_a_change() {
     assert!(!is_due(&mut holder, &example, 9_000), "nobody would answer");
 }
 
-/// An arbiter may know of a shorter ttl, and a watchdog resets the machine before the lease is over.
+/// An arbiter may know of a shorter ttl, and a watchdog resets the machine before the lease
+/// expires.
 #[test]
 fn a_deadline_is_as_early_as_the_arbiter_and_the_watchdog_need_it() {
     let example = led(json!({}));
@@ -179,7 +183,7 @@ fn a_later_lease_than_is_known_here_is_promised_something_too() {
     assert!(!holder.promise_ends(7_059) && holder.promise_ends(7_060));
 }
 
-/// Another member may lead by now, or another leader go on by the promise.
+/// Another member may be the leader by now, or another leader may be relying on the promise.
 #[test]
 fn a_node_that_starts_again_keeps_to_what_it_gave_away() {
     let promise = Some(Promise { epoch: 3, ttl_ms: 2_000 });
@@ -194,7 +198,8 @@ fn a_node_that_starts_again_keeps_to_what_it_gave_away() {
     assert_eq!(begins(&nothing), (true, [false; 2]));
 }
 
-/// What it proposed itself before a restart is known by then; later answers ask for no more.
+/// By the first acknowledgment's index, the holder knows what it proposed before a restart. Later
+/// acknowledgments do not raise the requirement.
 #[test]
 fn the_first_answer_says_what_a_holder_has_to_know() {
     let example = led(json!({}));
@@ -205,7 +210,8 @@ fn the_first_answer_says_what_a_holder_has_to_know() {
     assert!(holder.live_lease(2_100, 0).is_some(), "an entry on its way stops no leader");
 }
 
-/// It may have lost its state directory, and with it a promise to a leader that still writes. Promise P1.
+/// The node may have lost its state directory, and with it a promise to a leader that still accepts
+/// writes (P1).
 #[test]
 fn who_is_not_among_the_named_waits_until_its_lease_counts() {
     let counts = |named: RaftId, now| {
@@ -221,7 +227,8 @@ fn who_is_not_among_the_named_waits_until_its_lease_counts() {
     assert!(counts(1, 1_000) && !counts(2, 7_059) && counts(2, 7_060));
 }
 
-/// The arbiter that granted it is heard of first: the members may have promised something since.
+/// The arbiter that granted the lease must respond first, because the members may have made other
+/// promises since.
 #[test]
 fn no_lease_begins_with_the_promises_for_the_last_one() {
     let mut example = led(json!({"failsafe_mode": true}));
@@ -238,7 +245,8 @@ fn no_lease_begins_with_the_promises_for_the_last_one() {
     assert!(!asks(&example, 18_000));
 }
 
-/// A guard would be armed until a deadline of the lease that another member may hold by now. Promise P1.
+/// Otherwise the guard would stay armed with the deadline of a lease that another member may hold
+/// by now (P1).
 #[test]
 fn the_end_of_a_lease_is_told_to_its_host() {
     let mut example = led(json!({}));

@@ -4,8 +4,8 @@ use super::*;
 use crate::cluster::state::{ClusterState, Pause, Purpose};
 use crate::consensus::context::{Example, Role, Settings};
 
-/// It may lack what it proposed itself before it was started again: the standbys that it waits
-/// for, for example.
+/// A restarted holder may lack entries that it proposed itself, for example the set of synchronous
+/// standbys.
 #[test]
 fn who_returns_leads_only_on_what_the_arbiter_has_applied() {
     let mut held = Held::new(4, 7);
@@ -18,9 +18,10 @@ fn who_returns_leads_only_on_what_the_arbiter_has_applied() {
     assert!(holder.write_deadline(2_000).is_some());
 }
 
-/// The entry that ends the pause may be among those that a daemon which has just come back has not applied yet. Later
-/// only the holder can end it: it has no deadline then, though the arbiter is ahead, as it often is while its place
-/// changes. A daemon that ends at that moment would else take PostgreSQL with it.
+/// A daemon that has just restarted may not yet have applied the entry that ends the pause. Once it
+/// has caught up, only the holder can end the pause. It then has no deadline even if the arbiter is
+/// ahead, which is common while the arbiter changes. Otherwise PostgreSQL would be stopped if the
+/// daemon exited at that moment.
 /// Spec: PA-30.
 #[test]
 fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
@@ -51,7 +52,8 @@ fn who_knows_all_that_was_agreed_on_has_no_deadline_in_a_pause() {
     assert_eq!(deadline(9_000, 13, Some(15)), Some(NEVER), "another arbiter is ahead");
 }
 
-/// The daemon was frozen when the operator resumed: its guard would have stopped PostgreSQL at once, for nothing.
+/// The daemon was frozen when the operator resumed the cluster. Its guard would have stopped
+/// PostgreSQL immediately and unnecessarily.
 /// Spec: PA-51.
 #[test]
 fn an_answer_that_comes_too_late_ends_no_pause() {
@@ -71,7 +73,7 @@ fn an_answer_that_comes_too_late_ends_no_pause() {
     assert_eq!(deadline(&example, (16_000, 21_299)), Some(21_300));
 }
 
-/// Another one leads when its lease is over. Promise P1.
+/// Another member becomes leader when this lease expires (P1).
 /// Spec: PA-40.
 #[test]
 fn a_leader_that_is_said_to_be_down_has_a_deadline_in_a_pause() {

@@ -1,8 +1,9 @@
-//! Every history of a small group: members fall silent, answer again, are removed and join anew, and the operator
-//! takes a vote and gives it back, while the arbiter changes one vote after the other.
+//! Model-checks every history of a small group. Members become unresponsive, recover, are removed
+//! and rejoin, and the operator revokes and restores a vote, while the arbiter makes one membership
+//! change at a time.
 //!
-//! The tests beside this one try a single change from every state. Here changes follow each other, to where the arbiter
-//! finds nothing more to do.
+//! The tests in the parent module try a single change from every state. This model follows
+//! sequences of changes until the arbiter has nothing left to do.
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::State;
@@ -11,35 +12,35 @@ use crate::cluster::RaftId;
 const MAJORITY: &str = "a majority answers";
 const VOTES: &str = "in the end no member that could vote waits for a vote";
 
-/// Node 1 arbitrates among these.
+/// The members other than node 1, which is the arbiter.
 const OTHERS: [RaftId; 3] = [2, 3, 4];
-/// The member whose vote the operator takes.
+/// The member whose vote the operator revokes.
 const ORDERED: RaftId = 2;
 
-/// A fault that the promise must not survive.
+/// A mutation that must make the safety property fail.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// The arbiter takes a connection for an answer.
+    /// The arbiter treats a connection as a response.
     ConnectionAnswers,
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 struct World {
     group: State,
-    /// The arbiter has found nothing to change, and nothing has happened since.
+    /// Whether the arbiter found nothing to change and nothing has happened since.
     rests: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Action {
-    /// Only where the voters that are left are a majority.
+    /// A member stops responding. Enabled only if the remaining voters are a majority.
     FallsSilent(RaftId),
     Answers(RaftId),
     Joins(RaftId),
-    /// The operator orders it.
+    /// The operator requests the removal of a member.
     IsRemoved(RaftId),
-    /// The operator takes the vote of one member, or gives it back.
+    /// The operator revokes or restores the vote of one member.
     VoteIsOrdered,
     /// The arbiter makes its next change.
     Changes,
@@ -63,7 +64,8 @@ impl State {
         self.answer.sort_unstable();
     }
 
-    /// No member that answers and may vote is without a vote, unless as many vote as may, and all of them answer.
+    /// Returns true if every responsive, eligible member is a voter, or if the voter set is full
+    /// and all voters are responsive.
     fn has_its_voters(&self) -> bool {
         let waits = |id: &RaftId| self.answers(*id) && self.without_vote != Some(*id);
         let is_full = self.voters.len() as u64 >= self.voters_max;
@@ -81,7 +83,7 @@ impl Groups {
         let nodes = before.nodes_after(before.cluster(), answer);
         let after = nodes[&1].group().expect("it is in");
         let (voters, learners) = (after.voters().to_vec(), after.learners());
-        // An order to remove a member is carried out, or refused with a reason.
+        // A removal request is either carried out or refused with a reason.
         let mut group = State { voters, learners, removing: None, ..before.clone() };
         group.answer.retain(|id| after.voters().contains(id) || after.learners().contains(id));
         let rests = group == *before;
@@ -89,7 +91,7 @@ impl Groups {
     }
 }
 
-/// False where the action is not possible now.
+/// Applies `action` to the group. Returns false if the action is not enabled in this state.
 fn act(group: &mut State, action: Action) -> bool {
     match action {
         Action::FallsSilent(id) => {
@@ -165,7 +167,7 @@ fn walk(fault: Fault) -> impl Checker<Groups> {
         .join()
 }
 
-/// Promises P1 and P7.
+/// Checks promises P1 and P7.
 #[test]
 fn whatever_happens_between_changes_a_majority_answers() {
     walk(Fault::None).assert_properties();

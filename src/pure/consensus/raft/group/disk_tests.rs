@@ -1,4 +1,4 @@
-//! What a node does before its disk has all, and what it writes there.
+//! Tests what a node writes to disk and how it behaves while writes are pending.
 use raft::Storage;
 use raft::eraftpb::HardState;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::state::Member;
 use crate::consensus::message::Genesis;
 
-/// The first of these voters, with the first snapshot and nothing else.
+/// Returns the group of the first of `voters`, with only the genesis snapshot in its log.
 fn first_of(voters: &[RaftId]) -> Group {
     let voters: Vec<_> = voters.iter().map(|id| (*id, Member::default())).collect();
     let (id, genesis) = (voters[0].0, Genesis { cluster_id: "c".into(), voters });
@@ -14,7 +14,7 @@ fn first_of(voters: &[RaftId]) -> Group {
     Group::new(id, log, 1, 7)
 }
 
-/// The lease that it holds runs on, and there is no other voter to wait for.
+/// The node's lease keeps running down, and there is no other voter to wait for.
 #[test]
 fn the_only_voter_stands_for_election_at_once() {
     let becomes = |voters: &[RaftId]| {
@@ -25,7 +25,7 @@ fn the_only_voter_stands_for_election_at_once() {
     assert_eq!((becomes(&[7]), becomes(&[7, 8])), ("leader", "follower"));
 }
 
-/// raft-rs stops over a leader whose log is not on its disk.
+/// raft-rs panics if a node becomes leader before its log is persisted.
 #[test]
 fn the_only_voter_leads_again_only_with_its_log_on_disk() {
     let mut group = first_of(&[7]);
@@ -45,7 +45,8 @@ fn the_only_voter_leads_again_only_with_its_log_on_disk() {
     assert!(group.is_settled_leader());
 }
 
-/// A slow disk must not look like a dead node. Yet no node answers in a term that it could forget.
+/// A slow disk must not look like a dead node. However, a node must not respond in a term that it
+/// has not persisted.
 #[test]
 fn a_follower_that_writes_entries_answers_and_one_that_writes_a_term_does_not() {
     let answers = |term| {
@@ -85,7 +86,8 @@ fn a_snapshot_is_made_of_a_long_log_or_for_a_newcomer() {
     assert!(!is_made(1, true) && is_made(2, true));
 }
 
-/// raft-rs would draw it from the thread's generator, and no run could be repeated.
+/// raft-rs would use the thread's random generator, which would make simulation runs
+/// irreproducible.
 #[test]
 fn the_election_timeout_is_our_own_draw() {
     let group = first_of(&[1, 2]);
@@ -93,7 +95,7 @@ fn the_election_timeout_is_our_own_draw() {
     assert_eq!(group.raw.raft.randomized_election_timeout(), drawn);
 }
 
-/// One that was cut off would end the term of an arbiter that all others hear.
+/// Without pre-vote, a partitioned node would depose an arbiter that all other nodes can reach.
 #[test]
 fn a_node_asks_the_others_before_it_begins_a_term() {
     let mut group = first_of(&[1, 2]);
@@ -102,7 +104,7 @@ fn a_node_asks_the_others_before_it_begins_a_term() {
     assert_eq!((group.role(), group.term()), ("pre_candidate", term));
 }
 
-/// Else the peer gets nothing until the time for its answer is over.
+/// Otherwise the peer would receive nothing until the snapshot times out.
 #[test]
 fn a_snapshot_that_was_lost_with_its_connection_is_not_awaited() {
     let mut group = first_of(&[1, 2]);

@@ -1,12 +1,15 @@
-//! Writes and messages of a node of raft-rs: made ready, and let go once a write is durable.
+//! Processes the `Ready` batches of raft-rs and releases their messages once the writes are
+//! durable.
 //!
-//! The order that matters (raft-rs, `RawNode::ready`): entries and hard state are written, and
-//! only after [`Group::persisted`] may messages leave that promise they are. Three refinements:
-//! - a leader's appends leave before its own write ends (Raft thesis 10.2.1), unless the write
-//!   also carries a new term or vote: then everything waits;
-//! - a follower's heartbeat answers do not wait for pending *entries*, only for a pending term or
-//!   vote: a slow disk must not look like a dead node (`safety.md`, Raft);
-//! - while a write is stuck, a node neither campaigns nor, after a bound, stays leader.
+//! The required order (raft-rs, `RawNode::ready`) is that entries and hard state are written first,
+//! and messages that acknowledge them are sent only after [`Group::persisted`]. There are three
+//! refinements:
+//! - A leader sends its appends before its own write completes (Raft thesis 10.2.1). If the write
+//!   also carries a new term or vote, all messages wait.
+//! - A follower's heartbeat responses wait for a pending term or vote, but not for pending
+//!   *entries*, because a slow disk must not look like a dead node.
+//! - While a write is stalled, a node does not campaign, and a leader steps down after a time
+//!   limit.
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, Snapshot};
 
@@ -16,28 +19,30 @@ use crate::consensus::raft::entry::{LogWrite, write_of};
 use crate::consensus::raft::log::{SNAPSHOT_EVERY, SNAPSHOT_EVERY_BYTES};
 use crate::consensus::raft::unpersisted::{Made, Released};
 
-/// The outcome of one round.
+/// The result of processing all pending `Ready` batches.
 #[derive(Default)]
 pub struct Round {
-    /// Those that may leave at once.
+    /// Messages that may be sent immediately.
     pub messages: Vec<Message>,
-    /// To be made durable, in this order.
+    /// Writes to persist, in order.
     pub writes: Vec<LogWrite>,
-    /// Entries to be applied, in this order.
+    /// Committed entries to apply, in order.
     pub committed: Vec<Entry>,
-    /// A snapshot from the leader replaced everything; comes before `committed`.
+    /// A snapshot from the leader that replaces the whole state. It must be applied before
+    /// `committed`.
     pub installed: Option<Vec<u8>>,
-    /// Contexts of renewals that a majority confirmed, with the index to be applied first.
+    /// Contexts of the renewals that a majority confirmed, each with the index that must be applied
+    /// first.
     pub confirmed: Vec<(u64, Vec<u8>)>,
 }
 
 impl Group {
-    /// A round would bring something, or a snapshot is waited for.
+    /// Returns true if raft-rs has a pending `Ready` or has requested a snapshot.
     pub fn is_ready(&self) -> bool {
         self.raw.has_ready() || self.raw.store().snapshot_is_wanted()
     }
 
-    /// Everything that is ready, in the order in which it must be handled.
+    /// Returns all pending work, in the order in which it must be handled.
     pub fn round(&mut self, now: Millis) -> Round {
         let mut round = Round::default();
         while self.raw.has_ready() {
@@ -86,7 +91,7 @@ impl Group {
         }
     }
 
-    /// Puts a Ready's content where raft-rs reads it back from.
+    /// Copies the contents of a `Ready` into the storage that raft-rs reads.
     fn keep(&mut self, ready: &raft::Ready, round: &mut Round) {
         let store = self.raw.mut_store();
         if !ready.snapshot().is_empty() {
@@ -101,28 +106,31 @@ impl Group {
         }
     }
 
-    /// Since when the oldest unfinished write waits for the disk.
+    /// Returns the time at which the oldest pending write was issued.
     pub fn stuck_since(&self) -> Option<Millis> {
         self.held.stuck_since()
     }
 
-    /// The write of this number, and all before it, are durable: what waited for them may leave.
+    /// Records that write `number` and all earlier writes are durable, and returns the messages
+    /// that were waiting for them.
     pub fn persisted(&mut self, number: u64) -> Vec<Message> {
         let Released { last, installed, messages } = self.held.release(number);
         if let Some(number) = last {
             self.raw.on_persist_ready(number);
         }
-        // raft-rs does not take a snapshot for applied by itself, and looks for its entries else.
+        // raft-rs does not mark a snapshot as applied by itself, and would otherwise try to read
+        // the entries that it covers.
         if let Some(index) = installed.filter(|index| *index > self.raw.raft.raft_log.applied) {
             self.applied_to(index);
         }
         messages
     }
 
-    /// A snapshot of the applied state, when the log has grown enough; to be written down.
+    /// Takes a snapshot of the applied state if the log has grown enough, and returns the write
+    /// that persists it.
     ///
-    /// Earlier writes may still wait for the disk: this one comes behind them, and raft-rs gives out no
-    /// entry to be applied that is not durable here.
+    /// Earlier writes may still be pending. This is safe because the new write is queued behind
+    /// them, and raft-rs does not return an entry for applying before it is durable on this node.
     pub fn compact(&mut self, applied: u64, state: impl FnOnce() -> Vec<u8>) -> Option<LogWrite> {
         let log = self.raw.store();
         let since = applied.saturating_sub(log.snapshot.get_metadata().index);

@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::state::Member;
 use crate::consensus::message::Genesis;
 
-/// The only voter, which leads, with everything written.
+/// Returns a single-voter group that has become leader and has no pending writes.
 fn leader() -> Group {
     let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
     let log = MemoryLog::restore(Default::default(), genesis.snapshot(), Vec::new());
@@ -14,7 +14,7 @@ fn leader() -> Group {
     group
 }
 
-/// Each entry is written while the next one is proposed: something always waits for the disk.
+/// Each entry is written while the next one is proposed, so a write is always pending.
 #[test]
 fn a_stream_of_long_entries_is_compacted_while_writes_wait() {
     let mut group = leader();
@@ -32,7 +32,7 @@ fn a_stream_of_long_entries_is_compacted_while_writes_wait() {
     assert!((2..5).contains(&snapshots), "{snapshots}");
 }
 
-/// Its disk is slow, or no other voter answers.
+/// Unapplied entries accumulate when the leader's disk is slow or no other voter responds.
 #[test]
 fn a_leader_takes_no_more_than_it_can_hold() {
     let mut group = leader();
@@ -48,7 +48,7 @@ fn a_leader_takes_no_more_than_it_can_hold() {
     assert_eq!(offer(&mut group), 4);
 }
 
-/// Nodes that stood for election at the same time must not do so for ever.
+/// Nodes that campaigned at the same time must not keep splitting the vote.
 #[test]
 fn each_node_term_and_role_draws_another_election_timeout() {
     let draws = |seed, role, ticks| -> Vec<usize> {

@@ -6,7 +6,7 @@ use crate::consensus::raft::encoding::tests::commands;
 use crate::consensus::raft::group::Group;
 use raft::Storage;
 
-/// One of three, with the first snapshot and nothing else.
+/// Returns the first of three voters, with only the genesis snapshot in its log.
 fn group() -> Group {
     let voters = (1..4).map(|id| (id, Member::default())).collect();
     let genesis = Genesis { cluster_id: "c".into(), voters };
@@ -67,7 +67,8 @@ fn what_would_end_the_process_is_not_believed() {
     );
 }
 
-/// Nothing in another's name, about the membership, or that the arbiter decides.
+/// A member may not propose in another member's name, change the membership, or propose a decision
+/// reserved for the arbiter.
 /// Spec: SEC-9.
 #[test]
 fn a_member_proposes_only_what_is_its_own() {
@@ -95,7 +96,8 @@ fn a_member_proposes_only_what_is_its_own() {
     assert!(said(odd).contains("not its own"));
 }
 
-/// One message with a stolen key would be enough, and removing the member would not undo it.
+/// One message sent with a stolen key would be enough, and removing the member would not undo the
+/// damage.
 /// Spec: SEC-9.
 #[test]
 fn no_member_uses_up_the_terms() {
@@ -111,7 +113,7 @@ fn no_member_uses_up_the_terms() {
     assert_eq!(newcomer.step(of(PLACE_MAX - 1)), Ok(()), "it knows none");
 }
 
-/// It would be in the arbiter's log, and no entry behind it would reach a member.
+/// The entry would enter the arbiter's log, and no later entry could be replicated to any member.
 /// Spec: SEC-9.
 #[test]
 fn no_member_proposes_what_fits_into_no_message() {
@@ -136,7 +138,8 @@ fn forwarded_proposal_beyond_nesting_limit_is_dropped() {
     }
 }
 
-/// Only a leader takes answers, of its own term, and hands its place over.
+/// Only a leader processes responses, and only for its current term. Only a leader can transfer
+/// leadership.
 #[test]
 fn what_is_meant_for_a_leader_is_looked_at_by_one() {
     let leader = || {
