@@ -1,4 +1,5 @@
-//! Findings about the whole cluster: every member that hears the others comes to the same.
+//! Findings about the whole cluster. All members that can reach each other report the same
+//! findings.
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};
@@ -22,7 +23,7 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     pause,
 ];
 
-/// Entries of the Raft log that a member may lack without being told.
+/// The number of Raft log entries by which a member may lag before it is reported.
 const TRAILS_MAX: u64 = 1_000;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
@@ -78,7 +79,7 @@ fn even_voters(snapshot: &Snapshot) -> Option<Finding> {
     even.then(|| Finding::new(Severity::Info, "even_voters", text, remedy))
 }
 
-/// By the tag `zone`.
+/// Reports that all voters have the same `zone` tag.
 fn one_zone(snapshot: &Snapshot) -> Option<Finding> {
     let members = &snapshot.view.cluster.members;
     let zone = |id: &RaftId| members.get(id)?.tags.zone();
@@ -91,7 +92,8 @@ fn one_zone(snapshot: &Snapshot) -> Option<Finding> {
     alone.then(|| warning("one_zone", text, remedy))
 }
 
-/// A member that never has the whole log gets no vote. The arbiter alone knows how far each is.
+/// Reports members whose Raft log lags, because such a member is never promoted to voter. Only the
+/// arbiter knows each member's progress.
 fn trailing(snapshot: &Snapshot) -> Option<Finding> {
     let (cluster, raft) = (&snapshot.view.cluster, &snapshot.view.raft);
     let told = raft.peers.iter().filter(|peer| peer.connected).filter_map(|peer| {
@@ -105,7 +107,7 @@ fn trailing(snapshot: &Snapshot) -> Option<Finding> {
     (!told.is_empty()).then(|| warning("log_trails", text, remedy))
 }
 
-/// Nobody could take over from the leader, though there are other members with data.
+/// Reports that no member could take over from the leader, although other members have data.
 fn successor(snapshot: &Snapshot) -> Option<Finding> {
     let leader = snapshot.leader()?;
     let verdicts = verdicts(snapshot, &FailoverRequest::default());
@@ -127,7 +129,8 @@ fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     })
 }
 
-/// Mostly the leader of a standby cluster whose members have the same names.
+/// Reports a foreign server that streams under a member's name. This is usually the leader of a
+/// standby cluster whose members have the same names.
 fn namesakes(snapshot: &Snapshot) -> Option<Finding> {
     let leader = snapshot.heard(snapshot.id_of(snapshot.leader()?)?)?;
     let sql = answering(&leader.facts)?;

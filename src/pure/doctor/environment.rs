@@ -1,5 +1,5 @@
-//! Findings about what surrounds a member's PostgreSQL on its host: other managers, rights, settings and collations
-//! that come from elsewhere.
+//! Findings about the environment of a member's PostgreSQL: other management programs, privileges,
+//! overridden settings and collations.
 use super::local::slow_log;
 use super::{Finding, HostFacts, Severity, warning};
 use crate::patroni::snapshot::Snapshot;
@@ -9,7 +9,8 @@ pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
     found.into_iter().chain([root(host), raft_disk(snapshot, host)]).flatten().collect()
 }
 
-/// It may be there for another PostgreSQL, which Surus cannot know.
+/// Reports other PostgreSQL managers. The finding is informational, because they may manage a
+/// different server.
 fn managers(host: &HostFacts) -> Option<Finding> {
     let names = host.other_managers.join(" and ");
     let text = format!("{names} runs on its host as well, and knows nothing of the leader's lease");
@@ -27,7 +28,8 @@ fn start_conf(host: &HostFacts) -> Option<Finding> {
     Some(warning("starts_at_boot", text, format!("write `manual` into {file}")))
 }
 
-/// PostgreSQL finds out by itself only when a client connects to the database, and then serves all the same.
+/// Reports a collation version mismatch. PostgreSQL detects it only when a client connects to the
+/// database, and still serves queries.
 fn collations(host: &HostFacts) -> Option<Finding> {
     let names = host.other_collations.as_ref()?;
     let text = format!(
@@ -49,7 +51,8 @@ fn overridden(host: &HostFacts) -> Option<Finding> {
     (!host.overridden.is_empty()).then(found)
 }
 
-/// Of a service alone: a daemon that a person has started, as `surus demo` does, is there for a trial.
+/// Reports a daemon that runs as root, but only as a service. A manually started daemon, such as
+/// that of `surus demo`, is assumed to be a trial.
 fn root(host: &HostFacts) -> Option<Finding> {
     let text = String::from("its daemon runs as root");
     let remedy = "start it as PostgreSQL's account, as docs/surus.service does; or give that account raft.data_dir with \
@@ -58,8 +61,8 @@ fn root(host: &HostFacts) -> Option<Finding> {
     is_told.then(|| Finding::new(Severity::Info, "root", text, remedy))
 }
 
-/// A write of PostgreSQL's that keeps the disk busy can cost the lease. It is so on most hosts, and does no harm while
-/// the disk is fast.
+/// Reports a slow Raft log on a disk shared with PostgreSQL, whose writes can delay renewals until
+/// the lease is lost. Most hosts share the disk, which is harmless while it is fast.
 fn raft_disk(snapshot: &Snapshot, host: &HostFacts) -> Option<Finding> {
     let is_shared = |holds: &Vec<&str>| holds.len() > 1 && holds.contains(&"raft.data_dir");
     let shared = host.disks.iter().any(|disk| is_shared(&disk.holds));

@@ -1,12 +1,14 @@
-//! Findings about what the kernel does for a member's guard: it covers signals that reach the daemon and the guard at once.
+//! Findings about the kernel mechanisms that protect a member when a signal reaches both the daemon
+//! and the guard.
 use super::{Finding, Severity, warning};
 
-/// Of the guard that runs on a node; the default where none does.
+/// Facts about the guard on a node. The default value applies if no guard is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct GuardFacts {
-    /// No timer of the kernel continues it after SIGSTOP.
+    /// Whether the guard has no kernel timer that resumes it after SIGSTOP.
     pub lacks_resume_timer: bool,
-    /// The kernel does not shut PostgreSQL down when both the daemon and the guard have ended.
+    /// Whether the kernel cannot shut PostgreSQL down when both the daemon and the guard have
+    /// exited.
     pub lacks_exit_signal: bool,
 }
 
@@ -21,7 +23,7 @@ fn resume_timer(guard: GuardFacts) -> Option<Finding> {
     guard.lacks_resume_timer.then(|| warning("guard_without_timer", text, remedy))
 }
 
-/// No alarm: distributions with older kernels are in use.
+/// This finding is only informational, because distributions with older kernels are still in use.
 fn exit_signal(guard: GuardFacts) -> Option<Finding> {
     let text = "its kernel does not stop PostgreSQL when both the daemon and the guard are killed: after \
                 `pkill -9 surus` it would write on beyond its lease";

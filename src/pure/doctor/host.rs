@@ -1,62 +1,71 @@
-//! Findings about the host of a member: its disks, its certificate, its archive, and how its daemon is run.
+//! Findings about a member's host: disks, certificates, WAL archiving, and how the daemon is run.
 use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
 
-/// Percent of a disk that have to be free; below the second figure it is as good as full.
+/// The percentage of free disk space below which a warning is reported. Below the second threshold,
+/// the disk is considered full.
 const FREE_MIN: u64 = 10;
 const FREE_LEAST: u64 = 2;
-/// Minutes for which a disk has to have room.
+/// A disk is reported if it is predicted to fill up within this many minutes.
 const MINUTES_MIN: u64 = 60;
 const DAY_S: i64 = 24 * 3600;
-/// A certificate that is renewed by itself is so earlier.
+/// The remaining validity in days below which a certificate is reported. Automatic renewal happens
+/// earlier than this.
 const CERTIFICATE_DAYS_MIN: i64 = 14;
 
-/// The facts about a node's host, taken when it is asked. Other members are not told.
+/// Facts about a node's host, collected on request. They are not sent to other members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostFacts {
-    /// The disks that it writes to, each once.
+    /// The file systems that the node writes to, without duplicates.
     pub disks: Vec<Disk>,
-    /// Its memory.
+    /// The host's memory facts.
     pub memory: Memory,
-    /// Its guard.
+    /// The guard's facts.
     pub guard: GuardFacts,
-    /// Seconds until the certificate ends that the REST interface shows, negative afterwards; `None`: it shows none, or
-    /// one that the node has made for itself.
+    /// The seconds until the REST API certificate expires, negative once it has expired. `None` if
+    /// there is no certificate or the node generated it itself.
     pub certificate_left_s: Option<i64>,
-    /// The same of the certificate that it shows to the other nodes (`raft.tls`).
+    /// The seconds until the peer certificate (`raft.tls`) expires.
     pub raft_certificate_left_s: Option<i64>,
-    /// Keys of the configuration whose files hold another certificate than the one that is shown.
+    /// The configuration keys whose files contain a different certificate than the one in use.
     pub waiting_certificates: Vec<&'static str>,
-    /// Name of the WAL file that the archive refused last; `None`: it has taken one since, or nothing is archived here.
+    /// The name of the last WAL file that could not be archived. `None` if archiving has succeeded
+    /// since, or this node does not archive.
     pub refused_wal: Option<String>,
-    /// The service of systemd that the daemon is; `None`: it is none, or systemd does not answer.
+    /// The daemon's systemd service. `None` if it does not run as a service or systemd does not
+    /// respond.
     pub service: Option<Service>,
-    /// The process that all sessions depend on; `None`: it does not run.
+    /// The postmaster, or `None` if it is not running.
     pub postmaster: Option<Postmaster>,
-    /// The kernel makes huge pages for every program, and holds it up meanwhile.
+    /// Whether transparent huge pages are enabled for all processes, which can stall them.
     pub huge_pages_always: bool,
-    /// `host:port`, by `postgresql.listen` and `postgresql.connect_address`, where PostgreSQL runs and does not listen.
+    /// The `host:port` addresses from `postgresql.listen` and `postgresql.connect_address` on which
+    /// the running PostgreSQL does not listen.
     pub not_listening_at: Vec<String>,
-    /// Files of the configuration that other accounts of the host can read or change: a sentence each, with what to do
-    /// behind its last colon.
+    /// One message for each configuration file that other OS users can read or modify. The remedy
+    /// follows the last colon.
     pub exposed: Vec<String>,
-    /// Other programs that manage PostgreSQL and run on this host.
+    /// Other PostgreSQL management programs that are running on this host.
     pub other_managers: Vec<&'static str>,
-    /// The file by which the distribution starts PostgreSQL on this data directory at boot; `None`: it does not.
+    /// The file that makes the distribution start PostgreSQL on this data directory at boot, if
+    /// any.
     pub start_conf: Option<String>,
-    /// Names of databases that were made with another version of their collation than this host has; `None`: of none, or
-    /// PostgreSQL does not know.
+    /// The names of databases whose collation version differs from this host's. `None` if there are
+    /// none or PostgreSQL does not report it.
     pub other_collations: Option<String>,
-    /// Parameters of the dynamic configuration for which another value counts here, each with its place.
+    /// The parameters of the dynamic configuration that are overridden on this node, each with the
+    /// source of the override.
     pub overridden: Vec<String>,
-    /// The configuration keys whose values PostgreSQL refuses, so that they are not in its files.
+    /// The configuration keys whose values PostgreSQL rejects and which are therefore not written
+    /// to its files.
     pub refused_settings: Vec<String>,
     /// True if the last check of PostgreSQL's configuration could not be run.
     pub has_unchecked_settings: bool,
-    /// The daemon runs as root.
+    /// Whether the daemon runs as root.
     pub is_root: bool,
-    /// Names of its replica methods by which it was not copied in the last 30 days. `surus ctl` compares the members.
+    /// The names of the replica creation methods that this node has not used in the last 30 days.
+    /// `surus ctl` compares them across members.
     pub untried_methods: Vec<String>,
     /// Unmet prerequisites, such as a missing PostgreSQL program.
     pub prerequisites: Vec<Finding>,
@@ -68,39 +77,41 @@ pub struct HostFacts {
 /// A file system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Disk {
-    /// What lies there, in words.
+    /// Descriptions of what is stored on the file system.
     pub holds: Vec<&'static str>,
-    /// Bytes that an unprivileged account can still write.
+    /// The bytes available to unprivileged users.
     pub free: u64,
-    /// Bytes that it could write if the disk were empty; 0: the file system does not say.
+    /// The bytes that would be available on an empty disk, or 0 if the file system does not report
+    /// it.
     pub size: u64,
-    /// Bytes by which `free` falls in most minutes; 0: it does not fall, or is not known for ten minutes yet.
+    /// The typical decrease of `free` per minute, in bytes. It is 0 if free space is not decreasing
+    /// or has been observed for less than ten minutes.
     pub fills: u64,
 }
 
-/// A unit of systemd, by its settings in force.
+/// The effective settings of a systemd unit.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Service {
-    /// Name with its ending, `surus.service`.
+    /// The unit name with its suffix, such as `surus.service`.
     pub name: String,
     /// `Type`.
     pub kind: String,
     /// `KillMode`.
     pub kill_mode: String,
-    /// `OOMPolicy`; empty where systemd is older than that.
+    /// `OOMPolicy`, or empty if systemd is too old to support it.
     pub oom_policy: String,
 }
 
-/// The postmaster, as the kernel sees it.
+/// The kernel's attributes of the postmaster process.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Postmaster {
-    /// Its process id.
+    /// The process ID.
     pub pid: i32,
-    /// -1000 (never killed for memory) to 1000; 0 is what processes begin with.
+    /// The OOM score adjustment, from -1000 (never killed) to 1000. The default is 0.
     pub oom_score_adj: i32,
 }
 
-/// `None`: the host did not show itself in time.
+/// Returns the findings about a host. `host` is `None` if its facts could not be collected in time.
 pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
     let Some(host) = host else {
         let text = "its host could not be looked at in time";
@@ -113,7 +124,7 @@ pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
     found.chain([waiting_certificates(host), filling(host)]).flatten().collect()
 }
 
-/// Weak protection of the configuration's files: for admins alone.
+/// Reports configuration files with weak permissions. Only administrators may see these findings.
 pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
     let told = host.into_iter().flat_map(|host| &host.exposed);
     let told = told.map(|text| text.rsplit_once(": ").unwrap_or((text.as_str(), "see its mode")));
@@ -165,7 +176,7 @@ fn disk_space(host: &HostFacts) -> Option<Finding> {
     (!told.is_empty()).then(|| Finding::new(severity, "disk_space", text, remedy))
 }
 
-/// By what most of the last ten minutes took.
+/// Reports disks that will fill up soon at the typical rate of the last ten minutes.
 fn filling(host: &HostFacts) -> Option<Finding> {
     let told = host.disks.iter().filter_map(|disk| {
         let minutes = disk.free.checked_div(disk.fills).filter(|minutes| *minutes < MINUTES_MIN)?;
@@ -233,7 +244,7 @@ fn kill_mode(host: &HostFacts) -> Option<Finding> {
     kills.then(|| warning("kill_mode", text, remedy))
 }
 
-/// `stop` is systemd's default, and so in force in Patroni's own unit.
+/// `stop` is systemd's default, so it also applies in the unit that Patroni ships.
 fn oom_policy(host: &HostFacts) -> Option<Finding> {
     let Service { name, oom_policy, .. } = host.service.as_ref()?;
     let text = format!(
@@ -255,7 +266,8 @@ fn service_type(host: &HostFacts) -> Option<Finding> {
     early.then(|| Finding::new(Severity::Info, "service_type", text, remedy))
 }
 
-/// Elsewhere there is no unit to set it in: a container's runtime does, and a trial needs none.
+/// Reports a postmaster without OOM protection, but only under systemd. A container runtime sets
+/// the score itself, and a trial installation does not need it.
 fn postmaster(host: &HostFacts) -> Option<Finding> {
     let Postmaster { pid, oom_score_adj } =
         host.postmaster.as_ref().filter(|_| host.service.is_some())?;

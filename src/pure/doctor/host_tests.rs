@@ -1,8 +1,9 @@
-//! Findings about the host of one member.
+//! Tests the findings about a member's host.
 use super::tests::{Made, NOW, found, made};
 use super::*;
 
-/// The one thing that is found at risk on a host with these facts: severity, id and sentence.
+/// Returns the severity, ID and message of the only finding for a host with these facts, if there
+/// is one.
 fn told(host: HostFacts) -> Option<(Severity, String, String)> {
     let found = found(&Made { host, ..made() });
     assert!(found.len() < 2 && found.iter().all(|one| one.member.as_deref() == Some("n1")));
@@ -69,7 +70,7 @@ fn a_certificate_is_told_two_weeks_before_its_end() {
     assert!(with(-1).is_some_and(|text| text.contains("has ended")));
 }
 
-/// Its file was replaced, and the reload forgotten.
+/// The certificate file was replaced, but the configuration was not reloaded.
 #[test]
 fn a_certificate_that_waits_for_a_reload_is_told() {
     let waiting_certificates = vec!["raft.tls.certfile"];
@@ -88,7 +89,7 @@ fn an_archive_that_refuses_wal_is_told() {
     assert!(sentence.starts_with("its archive refuses 000000010000000000000007"), "{sentence}");
 }
 
-/// Patroni's own unit is `Type=simple`: that is worth knowing, and no alarm.
+/// The unit that Patroni ships uses `Type=simple`, so that finding is only informational.
 #[test]
 fn a_unit_that_takes_postgresql_along_is_told() {
     let with = |kind: &str, kill_mode: &str| {
@@ -105,7 +106,7 @@ fn a_unit_that_takes_postgresql_along_is_told() {
     assert_eq!(with("simple", "process"), Some((Severity::Info, "service_type".into())));
 }
 
-/// systemd's default ends the leader for one greedy query.
+/// With systemd's default, one query that uses too much memory stops the leader.
 #[test]
 fn a_unit_that_ends_with_one_session_is_told() {
     let with = |oom_policy: &str| {
@@ -117,7 +118,7 @@ fn a_unit_that_ends_with_one_session_is_told() {
     assert_eq!([with("continue"), with("")], [None, None]);
 }
 
-/// A unit that is in order.
+/// Returns a correctly configured unit.
 fn unit() -> Option<Service> {
     Some(Service { kind: "notify".into(), ..Service::default() })
 }
@@ -159,7 +160,7 @@ fn what_the_kernel_does_not_do_for_the_guard_is_told() {
     assert_eq!(signal, Some((Severity::Info, "guard_without_exit_signal".into())));
 }
 
-/// It was said of every cluster that `surus demo` makes.
+/// Without the speed condition, every cluster created by `surus demo` would have this finding.
 /// Spec: CON-18.
 #[test]
 fn a_disk_that_raft_shares_with_postgresql_is_told_where_it_is_slow() {
@@ -171,7 +172,7 @@ fn a_disk_that_raft_shares_with_postgresql_is_told_where_it_is_slow() {
     assert_eq!(ids(&made), ["slow_log", "raft_disk"]);
 }
 
-/// A standby sorts text as its own host does, and its indexes are the leader's.
+/// A standby sorts text with its host's collation, but its indexes were built by the leader.
 /// Spec: CON-18.
 #[test]
 fn settings_and_collations_that_differ_here_are_told() {
@@ -222,7 +223,7 @@ fn a_file_that_others_can_use_is_told_to_an_admin_alone() {
     assert!(found[0].sentence.ends_with("the passwords in /etc/surus.yml"), "{found:?}");
 }
 
-/// A disk that hangs must not look like one with room.
+/// A hung disk must not look like a disk with free space.
 #[test]
 fn a_host_that_does_not_show_itself_is_a_finding() {
     let Made { view, local, dynamic, config, .. } = &made();

@@ -1,11 +1,13 @@
-//! Findings that only the node itself can have: its guard, its disk, its file.
+//! Findings that only the node itself can detect, about its guard, its disk and its configuration
+//! file.
 use super::{Finding, Severity, critical, warning};
 use crate::config::hba_check::ShutOut;
 use crate::config::{Config, is_loopback};
 use crate::patroni::admin::hba_check;
 use crate::patroni::snapshot::Snapshot;
 
-/// Fewer characters than this can be guessed by who has recorded a handshake.
+/// The minimum password length. An attacker who has recorded a handshake can guess a shorter
+/// password.
 const PASSWORD_LENGTH: usize = 16;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
@@ -14,7 +16,8 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.map(|finding| finding.of(&snapshot.config.name)).collect()
 }
 
-/// Rules by which Surus cannot log in here, or other members cannot follow.
+/// Reports authentication rules that prevent Surus from logging in or other members from
+/// replicating.
 fn shut_out(snapshot: &Snapshot) -> Vec<Finding> {
     let found = hba_check::shut_out(snapshot, snapshot.dynamic);
     let told = found.into_iter().map(|ShutOut { key, what, rule }| {
@@ -53,7 +56,8 @@ fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
     ))
 }
 
-/// A write that takes a tenth of the ttl is a tenth of what the lease may lose.
+/// Reports a Raft log write that took more than a tenth of the ttl, because that time is lost from
+/// the lease.
 pub(super) fn slow_log(snapshot: &Snapshot) -> Option<Finding> {
     let slowest_ms = snapshot.view.raft.fsync_max_us / 1000;
     let slow = slowest_ms > snapshot.dynamic.ttl_ms / 10;
@@ -62,7 +66,7 @@ pub(super) fn slow_log(snapshot: &Snapshot) -> Option<Finding> {
     slow.then(|| warning("slow_log", text, remedy))
 }
 
-/// Weak protection of this node's interfaces.
+/// Reports weak protection of this node's interfaces.
 pub fn secrets(config: &Config) -> Vec<Finding> {
     let found = [short_password(config), open_raft(config), plain_rest(config)];
     found.into_iter().flatten().map(|finding| finding.of(&config.name)).collect()

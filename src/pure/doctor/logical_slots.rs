@@ -13,7 +13,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(primary) = primary else { return Vec::new() };
     let permanent = wanted(snapshot.dynamic);
     let is_permanent = |slot: &Slot| permanent.iter().any(|(name, _)| *name == slot.name);
-    // PostgreSQL names the short-lived slots of table synchronization `pg_*`.
+    // PostgreSQL names its short-lived table synchronization slots `pg_*`.
     let is_relevant = |slot: &&Slot| !slot.physical && !slot.lost && !slot.name.starts_with("pg_");
     let slots = primary.slots.iter().filter(is_relevant);
     let (copied, uncopied): (Vec<&Slot>, Vec<&Slot>) =

@@ -1,4 +1,4 @@
-//! Findings about single members, from what they tell the others.
+//! Findings about individual members, derived from the facts that they report.
 use super::{Finding, critical, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
@@ -6,7 +6,7 @@ use crate::patroni::snapshot::{Snapshot, answering};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// WAL that a slot without a client may hold before it is told: 1 GB.
+/// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
 const HELD_MAX: u64 = 1 << 30;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
@@ -21,7 +21,8 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     found
 }
 
-/// Without a majority no member can be removed.
+/// Returns the finding for an unresponsive member. Removal is suggested only if there is a
+/// majority, which it requires.
 fn silent(snapshot: &Snapshot, name: &str) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
@@ -81,7 +82,8 @@ fn denied(facts: &Facts) -> Option<Finding> {
     Some(critical("no_answer", text, remedy))
 }
 
-/// A leader whose PostgreSQL was stopped in a pause, or has not run since its host came back: it keeps the lease.
+/// Reports a leader that keeps the lease during a pause although its PostgreSQL was stopped or has
+/// not been started since the host rebooted.
 fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let leads = snapshot.leader() == Some(facts.name.as_str());
     let rests = !facts.postmaster_alive && facts.phase == Phase::Idle;
@@ -130,7 +132,8 @@ fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Findin
     (alone && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
 }
 
-/// False while no member has anything to send: the replicas are not to blame then.
+/// Returns true if the leader's PostgreSQL is running. Otherwise there is no WAL to send, and the
+/// replicas are not at fault.
 fn leader_runs(snapshot: &Snapshot) -> bool {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
     leader.is_some_and(|heard| heard.facts.state == PgState::Running)

@@ -1,19 +1,19 @@
-//! Findings about the memory of a member's host. Who waits for memory acts too late for a lease, and a kernel that has
-//! none left ends processes.
+//! Findings about the memory of a member's host. A process that waits for memory may miss a lease
+//! deadline, and a kernel that runs out of memory kills processes.
 use super::{Finding, Severity, warning};
 
-/// Percent of its time that a host may wait for memory.
+/// The percentage of time stalled on memory at which a host is reported.
 const WAITS_MAX: u64 = 10;
 
-/// The memory of a node's host.
+/// Memory facts of a node's host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory {
-    /// A guard runs here, and the kernel may take its memory for others.
+    /// Whether a guard is running whose memory is not locked and may be paged out.
     pub guard_is_unlocked: bool,
-    /// Share of the last five minutes, in percent, in which all that had work waited for memory; 0 also where the kernel
-    /// does not tell.
+    /// The percentage of the last five minutes during which all non-idle tasks were stalled on
+    /// memory. It is 0 if the kernel does not report it.
     pub waits_percent: u64,
-    /// The kernel refuses no program any memory: `vm.overcommit_memory` is 1.
+    /// Whether the kernel never refuses an allocation, that is, `vm.overcommit_memory` is 1.
     pub refuses_nothing: bool,
 }
 
@@ -40,7 +40,7 @@ fn shortage(memory: &Memory) -> Option<Finding> {
     (memory.waits_percent >= WAITS_MAX).then(|| warning("memory_short", text, remedy))
 }
 
-/// 0, the kernel's default, refuses what can never be there.
+/// The kernel's default, 0, refuses allocations that could never be satisfied.
 fn overcommit(memory: &Memory) -> Option<Finding> {
     let text = "its kernel refuses no program any memory (vm.overcommit_memory=1), and ends one when there is none left";
     let remedy = "`sysctl vm.overcommit_memory=0`, and the same below /etc/sysctl.d; PostgreSQL's manual says when 2 is \

@@ -1,7 +1,8 @@
-//! What is at risk, the most urgent first, each with what to do about it: `surus ctl doctor`, `GET /doctor`.
+//! Reports risks in order of severity, each with a remedy, for `surus ctl doctor` and `GET
+//! /doctor`.
 //!
-//! Everything is derived from one [`Snapshot`], and from what the node sees of its own host. A member that is not
-//! heard cannot be judged, and that is a finding, too.
+//! All findings are derived from one [`Snapshot`] and from the node's facts about its host. An
+//! unreachable member cannot be checked, which is itself reported as a finding.
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -27,30 +28,30 @@ pub use self::memory::Memory;
 pub use self::trend::Trend;
 use super::patroni::snapshot::Snapshot;
 
-/// The urgency of a finding; the most urgent comes first.
+/// The severity of a finding, ordered from most to least urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// No leader, or the loss of one more part would leave none.
+    /// There is no leader, or one more failure would leave the cluster without one.
     Critical,
-    /// Something is weaker than it was set up to be.
+    /// The cluster is less resilient than it was configured to be.
     Warning,
-    /// Worth knowing.
+    /// For information only.
     Info,
 }
 
-/// One thing that is at risk.
+/// One detected risk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Finding {
-    /// Its urgency.
+    /// The severity.
     pub severity: Severity,
-    /// Name of the member that it is about; `None`: the cluster.
+    /// The name of the affected member, or `None` if the finding concerns the whole cluster.
     pub member: Option<String>,
-    /// Name of the rule; it stays the same from version to version.
+    /// The name of the rule, which is stable across versions.
     pub id: String,
-    /// What is at risk, without the member's name.
+    /// A description of the risk, without the member's name.
     pub sentence: String,
-    /// What to do about it.
+    /// The recommended action.
     pub remedy: String,
 }
 
@@ -72,8 +73,8 @@ fn warning(id: &str, sentence: impl Into<String>, remedy: impl Into<String>) -> 
     Finding::new(Severity::Warning, id, sentence.into(), remedy)
 }
 
-/// Everything that this node knows to be at risk. Weak passwords and open files are named to an admin (`trusted`) only.
-/// `seen` is its host; `None`: it could not be looked at in time.
+/// Returns all risks known to this node. Weak passwords and exposed files are reported only to an
+/// administrator (`trusted`). The host facts are `None` if they could not be collected in time.
 pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) -> Vec<Finding> {
     let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
@@ -94,7 +95,7 @@ pub fn findings(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) ->
     found
 }
 
-/// The body of `/doctor`.
+/// Returns the response body of `/doctor`.
 pub fn body(snapshot: &Snapshot, seen: Option<&HostFacts>, trusted: bool) -> Value {
     json!({
         "scope": snapshot.config.scope,

@@ -1,4 +1,4 @@
-//! Findings of made-up clusters.
+//! Tests the findings for fake clusters.
 use serde_json::json;
 
 use super::*;
@@ -12,7 +12,7 @@ use crate::view::{Heard, LocalView, PeerView, View};
 
 pub(super) const NOW: u64 = 100_000;
 
-/// Three voters, the first of which leads and asks; all is well.
+/// A healthy cluster of three voters, seen from the first voter, which is the leader.
 pub(super) struct Made {
     pub(super) view: View,
     pub(super) local: LocalView,
@@ -159,7 +159,8 @@ fn voters_of_one_zone_and_members_that_lack_the_log_are_told() {
     assert!(!ids(&made).contains(&String::from("log_trails")), "it does not answer");
 }
 
-/// A standby without room for a segment of WAL counts so, too, and the kernel logs nothing of that.
+/// A standby without space for a WAL segment has the same symptom, and the kernel logs nothing in
+/// that case.
 #[test]
 fn a_disk_that_takes_no_writes_may_be_full() {
     let mut made = made();
@@ -169,7 +170,7 @@ fn a_disk_that_takes_no_writes_may_be_full() {
     assert!(remedy.starts_with("make room if it is full"), "{remedy}");
 }
 
-/// The order would be refused.
+/// The removal request would be refused.
 #[test]
 fn without_a_majority_no_removal_is_proposed() {
     let mut made = made();
@@ -183,7 +184,7 @@ fn without_a_majority_no_removal_is_proposed() {
     assert_eq!(remedy(&made), "start its daemon");
 }
 
-/// A cluster that follows this one often has members of the same names.
+/// A standby cluster of this cluster often has members with the same names.
 #[test]
 fn a_server_with_the_name_of_a_member_is_told() {
     let mut made = made();
@@ -199,7 +200,7 @@ fn a_server_with_the_name_of_a_member_is_told() {
     assert_eq!(ids(&made), ["namesake"]);
 }
 
-/// The fault is the leader's, and the logs of the replicas say nothing else.
+/// The leader is the cause, and the replicas' logs would show nothing else.
 #[test]
 fn no_replica_is_blamed_while_the_leader_is_stopped() {
     let mut made = made();
@@ -224,12 +225,12 @@ fn stalled_reception_is_reported_in_any_replication_state() {
     }
 }
 
-/// The primary is 100 bytes past the switch point, and the standby holds much more of timeline 1.
+/// The primary is 100 bytes past the switch point, and the standby has much more WAL on timeline 1.
 #[test]
 fn lag_excludes_wal_beyond_switch_point() {
     use crate::patroni::{cluster, health};
     use crate::postgres::wal::timeline_history::Switch;
-    // Waiting for a torn record, reconnecting for it, and diverged.
+    // The cases are: waiting for a torn record, reconnecting to get it, and diverged.
     for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]
     {
         let mut made = made();
@@ -249,7 +250,7 @@ fn lag_excludes_wal_beyond_switch_point() {
     }
 }
 
-/// After a change of the password in PostgreSQL alone.
+/// This happens after the password is changed only in PostgreSQL.
 #[test]
 fn a_login_that_is_refused_is_mended_without_a_restart() {
     let mut made = made();
@@ -278,7 +279,7 @@ fn each_members_troubles_are_told_with_its_name() {
     assert_eq!(told, wanted.map(|(member, id)| of(member, id)));
 }
 
-/// A copy that is made while a disk is not mounted is hidden by it later.
+/// A base backup taken while a disk is not mounted would be hidden once the disk is mounted again.
 #[test]
 fn broken_data_are_to_be_mended_before_they_are_replaced() {
     let mut made = made();
@@ -286,7 +287,7 @@ fn broken_data_are_to_be_mended_before_they_are_replaced() {
     assert!(found(&made)[0].remedy.starts_with("mend that, or "));
 }
 
-/// Old sessions go on, and the list looks as ever.
+/// Existing sessions continue, and the member list looks normal.
 #[test]
 fn a_postmaster_that_hangs_is_critical() {
     let mut made = made();
@@ -294,7 +295,7 @@ fn a_postmaster_that_hangs_is_critical() {
     assert_eq!(ids(&made), ["postmaster_hangs"]);
 }
 
-/// No client can write, and the list looks as it does in any pause.
+/// No client can write, but the member list looks as it does in any pause.
 #[test]
 fn a_leader_that_stays_stopped_in_a_pause_is_critical() {
     let mut made = made();

@@ -1,23 +1,24 @@
-//! A figure that is read once a minute, and the pace at which it falls.
+//! Estimates the rate of decrease of a value that is sampled once a minute.
 use std::collections::VecDeque;
 
-/// Minutes that count.
+/// The length of the observation window, in minutes.
 const MINUTES: usize = 10;
 
-/// The last readings, oldest first.
+/// The most recent samples, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Trend(VecDeque<u64>);
 
 impl Trend {
-    /// Adds the reading of this minute.
+    /// Adds the sample for this minute.
     pub fn note(&mut self, reading: u64) {
         self.0.push_back(reading);
         let excess = self.0.len().saturating_sub(MINUTES + 1);
         self.0.drain(..excess);
     }
 
-    /// It fell by as much, or more, in each of six of the last ten minutes. 0: it does not fall, it fell in a burst, or
-    /// it was not read for so long.
+    /// Returns the largest decrease that occurred in at least six of the last ten minutes. Returns
+    /// 0 if the value is not decreasing, decreased only in a short burst, or has been sampled for
+    /// less than ten minutes.
     pub fn falls(&self) -> u64 {
         let pairs = self.0.iter().zip(self.0.iter().skip(1));
         let mut falls: Vec<u64> =
@@ -38,7 +39,7 @@ mod tests {
         trend.falls()
     }
 
-    /// A copy or a large sort ends soon, and pg_wal grows up to max_wal_size.
+    /// A base backup or a large sort finishes soon, and pg_wal grows only up to max_wal_size.
     #[test]
     fn what_falls_in_a_burst_does_not_go_on() {
         let burst =
