@@ -1,7 +1,8 @@
-//! `surus dump`: everything one node knows, as one JSON value of a stable shape.
+//! Implements `surus dump`, which returns everything that one node knows as a JSON value with a
+//! stable schema.
 //!
-//! Secrets cannot get out: their own type prints `<secret>`, and what users put into parameters and
-//! connection strings is hidden on the way.
+//! Secrets cannot leak: their type prints `<secret>`, and secrets that users put in parameters and
+//! connection strings are redacted.
 use serde_json::{Value, json};
 
 pub mod text;
@@ -12,11 +13,12 @@ use super::patroni::snapshot::Snapshot;
 use super::patroni::{members, standby};
 use super::view::{LocalView, View};
 
-/// Version of the shape below. Keys may be added under the same number, never renamed or removed.
+/// The version of the dump schema. Keys may be added within a version, but never renamed or
+/// removed.
 pub const SCHEMA: u32 = 1;
 
-/// The dump. `postgres` is what the host found out about PostgreSQL's files and processes.
-/// `wall` is left null: the host stamps it.
+/// Builds the dump. `postgres` contains the host's observations of PostgreSQL's files and
+/// processes. `wall` is left null for the host to fill in.
 pub fn assemble(
     view: &View,
     local: &LocalView,
@@ -54,8 +56,8 @@ fn to_value(value: &impl serde::Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_else(|error| json!({"unprintable": error.to_string()}))
 }
 
-/// The member that accepts writes, and the obstacles of the cluster: the part that an operator
-/// needs first.
+/// Returns the summary that an operator needs first: the member that accepts writes, and what the
+/// cluster is waiting for.
 fn verdict(look: &Snapshot) -> Value {
     json!({
         "writable": writable(look),
@@ -66,7 +68,7 @@ fn verdict(look: &Snapshot) -> Value {
     })
 }
 
-/// The member whose PostgreSQL takes writes, as far as this node knows.
+/// Returns the member whose PostgreSQL accepts writes, as far as this node knows.
 fn writable<'a>(look: &Snapshot<'a>) -> Option<&'a str> {
     let leader = look.view.cluster.leader()?;
     let (id, _) = look.view.cluster.member_named(leader)?;

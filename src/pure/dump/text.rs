@@ -1,11 +1,13 @@
-//! The dump as text: the verdict first, then every machine, Raft, lease, guard, PostgreSQL.
+//! Formats the dump as text: the verdict first, then the state machines, Raft, the lease, the guard
+//! and PostgreSQL.
 //!
-//! It reads the JSON and not the values, so that a dump that was saved reads the same years later.
+//! The formatter reads the JSON rather than the Rust values, so that a saved dump is still
+//! formatted the same way years later.
 use std::fmt::Write;
 
 use serde_json::Value;
 
-/// The whole text, lines of any length.
+/// Returns the dump as text. Lines are not wrapped.
 pub fn text(dump: &Value) -> String {
     let mut out = String::new();
     verdict(&mut out, dump);
@@ -20,12 +22,13 @@ pub fn text(dump: &Value) -> String {
     out
 }
 
-/// Writing into a String cannot fail; this keeps the lines below short.
+/// Appends a line. Writing to a `String` cannot fail, so the result is ignored here to keep the
+/// callers short.
 fn put(out: &mut String, line: std::fmt::Arguments) {
     let _ = writeln!(out, "{line}");
 }
 
-/// Text as it is, other values as JSON, nothing as a dash.
+/// Formats a string as is, null or an empty string as a dash, and any other value as JSON.
 fn word(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
@@ -39,7 +42,7 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Time from an event to the dump, or from the dump to a later event.
+/// Formats a time relative to the time of the dump, in the past or the future.
 fn relative(dump: &Value, at: &Value) -> String {
     let (Some(now), Some(at)) = (dump["now_ms"].as_u64(), at.as_u64()) else {
         return "-".to_owned();
@@ -233,7 +236,7 @@ fn section(out: &mut String, title: &str, value: &Value) {
     indented(out, value, 1);
 }
 
-/// Keys and values, one a line, nested by two spaces; short lists stay on their line.
+/// Writes one key and value per line, indented by two spaces per level. Lists stay on one line.
 fn indented(out: &mut String, value: &Value, depth: usize) {
     let margin = "  ".repeat(depth);
     match value {
