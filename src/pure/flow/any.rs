@@ -1,4 +1,4 @@
-//! The list of flows, once: a flow by its id, and the beginning of each from its input.
+//! The single registry of flows. Looks up a flow by its ID and starts each flow from its input.
 use std::io;
 
 use serde_json::{Value, json};
@@ -20,22 +20,23 @@ use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
 use crate::operation::{FlowInput, StartAs, StopMode};
 
-/// A replica may have much WAL to replay before it answers.
+/// The start timeout for a replica, which may have to replay a lot of WAL before it accepts
+/// connections.
 const REPLICA_START_MS: Millis = 600_000;
 
-/// Something that is done with a flow of any type.
+/// An operation that is generic over the flow type.
 pub trait Visitor {
     type Output;
-    /// Does it with this one.
+    /// Runs the operation for the flow type `F`.
     fn visit<F: FollowsSituation>(self) -> Self::Output;
 }
 
 macro_rules! flows {
     ($($flow:ident),+ $(,)?) => {
-        /// The ids of all flows.
+        /// The IDs of all flows.
         pub const IDS: &[&str] = &[$($flow::ID),+];
 
-        /// Visits the flow with this id; `None` where there is none.
+        /// Visits the flow with this ID. Returns `None` if there is no such flow.
         pub fn visit<V: Visitor>(id: &str, visitor: V) -> Option<V::Output> {
             match id {
                 $($flow::ID => Some(visitor.visit::<$flow>()),)+
@@ -58,10 +59,10 @@ flows!(
     StandbyLeader,
 );
 
-/// The id of the node's own flow, the parent of all others.
+/// The ID of the node flow, which is the parent of all other flows.
 pub const NODE: &str = Node::ID;
 
-/// The meaning of this name in the flow's chart; `None`: the chart has no such name.
+/// Returns the description of `name` in the flow's chart, or `None` if the chart has no such name.
 pub fn sentence(flow: &str, name: &str) -> Option<&'static str> {
     struct Sentence<'a>(&'a str);
     impl Visitor for Sentence<'_> {
@@ -73,45 +74,45 @@ pub fn sentence(flow: &str, name: &str) -> Option<&'static str> {
     visit(flow, Sentence(name)).flatten()
 }
 
-/// The event, delay or activity that a record's cause names, and its meaning; causes are `event`,
-/// `after x_delay`, `done activity` and `failed activity: …`.
+/// Returns the event, delay or activity named in a record's cause, with its description. A cause
+/// has the form `event`, `after x_delay`, `done activity` or `failed activity: …`.
 pub fn cause_sentence<'a>(flow: &str, cause: &'a str) -> Option<(&'a str, &'static str)> {
     let named = cause.split(':').next().unwrap_or_default();
     named.split(' ').find_map(|name| Some((name, sentence(flow, name)?)))
 }
 
-/// This node's settings and state, which a flow begins with besides its input.
+/// The settings and state of this node that a flow needs in addition to its input.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
     /// The node's name.
     pub node: String,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running on this data directory.
     pub postgres_runs: bool,
     /// Settings for the creation of a cluster.
     pub creation: Creation,
-    /// `primary_start_timeout` in force, in ms.
+    /// The effective `primary_start_timeout`, in ms.
     pub primary_start_timeout_ms: Millis,
-    /// Limit of the restart that an operator ordered, in ms; `None`: the usual one.
+    /// The timeout in ms of a restart requested by an operator, or `None` for the default.
     pub restart_timeout_ms: Option<Millis>,
-    /// Longest time that an orderly stop of PostgreSQL may take here, in ms.
+    /// The maximum duration of a fast shutdown of PostgreSQL on this node, in ms.
     pub fast_stop_ms: Millis,
 }
 
-/// The file's settings for the cluster's creation.
+/// The cluster creation settings from the configuration file.
 #[derive(Clone, Debug, Default)]
 pub struct Creation {
-    /// `bootstrap.dcs`; null without the section.
+    /// `bootstrap.dcs`, or null if the section is absent.
     pub dcs: Value,
-    /// Names of the methods, in order.
+    /// The names of the bootstrap methods, in order.
     pub methods: Vec<String>,
-    /// `post_bootstrap` is set.
+    /// Whether `post_bootstrap` is set.
     pub has_script: bool,
-    /// The operator's limits for its steps.
+    /// The configured timeouts of the bootstrap steps.
     pub limits: Limits,
 }
 
 impl Creation {
-    /// Of the file's section.
+    /// Reads the settings from the `bootstrap` section.
     pub fn of(section: &config::Bootstrap) -> Creation {
         let ms = |seconds: Option<u64>| seconds.map(|s| s.saturating_mul(1000));
         Creation {
@@ -126,16 +127,17 @@ impl Creation {
         }
     }
 
-    /// The cluster's first dynamic configuration.
+    /// Returns the cluster's initial dynamic configuration.
     fn config(&self) -> Value {
         let mut config = if self.dcs.is_object() { self.dcs.clone() } else { json!({}) };
-        // Refused in a request, because it has no effect; stored, it would look as if it had.
+        // `pause` is refused in a request because it has no effect. Storing it would suggest that
+        // it has one.
         config.as_object_mut().map(|keys| keys.shift_remove("pause"));
         config
     }
 }
 
-/// The id of the flow that this input begins.
+/// Returns the ID of the flow that this input starts.
 pub fn id_of(input: &FlowInput) -> &'static str {
     match input {
         FlowInput::ClusterInit { .. } => ClusterInit::ID,
@@ -150,21 +152,21 @@ pub fn id_of(input: &FlowInput) -> &'static str {
     }
 }
 
-/// A machine with its first effects.
+/// A state machine with its initial effects.
 pub type Begun = (Box<dyn AnyMachine>, Vec<AnyEffect>);
 
-/// The node's own flow, from its beginning.
+/// Starts the node flow from its initial state.
 ///
 /// # Errors
-/// The journal's.
+/// Returns an error if the journal cannot be written.
 pub fn start_node(journal: &mut dyn AnyJournal) -> io::Result<Begun> {
     any::start(Node::default(), journal)
 }
 
-/// The flow that this input begins, with its first record written.
+/// Starts the flow for `input` and writes its first journal record.
 ///
 /// # Errors
-/// The journal's.
+/// Returns an error if the journal cannot be written.
 pub fn start(input: FlowInput, local: Local, journal: &mut dyn AnyJournal) -> io::Result<Begun> {
     match input {
         FlowInput::ClusterInit { epoch, has_data, runs, remote } => {
@@ -226,7 +228,8 @@ fn restart(start_as: StartAs, crashed: bool, local: &Local) -> Restart {
     Restart { stop_ms: local.fast_stop_ms, ..flow }
 }
 
-/// The machine of this flow as its last record left it; `None` where today's charts do not know it.
+/// Resumes a flow from its last journal record. Returns `None` if the current charts do not
+/// recognize the record.
 pub fn resume(flow: &str, record: Value) -> Option<Begun> {
     struct Resume(Value);
     impl Visitor for Resume {
@@ -238,7 +241,8 @@ pub fn resume(flow: &str, record: Value) -> Option<Begun> {
     visit(flow, Resume(record)).flatten()
 }
 
-/// True when the node's own flow is on its way to its end, or there: its daemon was told to stop.
+/// Returns true if the node flow is shutting down or has stopped because the daemon was asked to
+/// stop.
 pub fn stops(node: &dyn AnyMachine) -> bool {
     let state = State::from_text(node.state());
     matches!(state, Some(State::ShuttingDown | State::GivingUpVote | State::Stopped))

@@ -1,7 +1,7 @@
-//! Bootstrap: the code behind the names in `statecharts/bootstrap.json`.
+//! Implements the guards, actions and activities of `statecharts/bootstrap.json`.
 //!
-//! Each step is a state, so a restart of the daemon goes on where it was: no second initdb, no
-//! recovery that forgets its target, no script that is left out.
+//! Each step is a state, so a restarted daemon continues where it stopped. It does not run initdb
+//! twice, lose a recovery target or skip a script.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -13,55 +13,56 @@ use crate::postgres::guc::recovery_target::RecoveryEnd;
 include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 
 const SECOND_MS: Millis = 1000;
-/// Stands for "no limit" where the file sets none: a chart's delays need a number.
+/// The delay used when no timeout is configured, because a chart's delays must be numbers.
 const NO_LIMIT_MS: Millis = 365 * 24 * 3_600_000;
-/// The name that PostgreSQL's own program has among the methods.
+/// The name of the built-in initdb method.
 pub const INITDB: &str = "initdb";
 
-/// The bootstrap's knowledge; persisted with every transition.
+/// The knowledge of the bootstrap flow, persisted with every transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Bootstrap {
-    /// The lease under which the cluster is created.
+    /// The epoch of the lease under which the cluster is created.
     pub epoch: u64,
-    /// The file names a post_bootstrap script.
+    /// Whether a post_bootstrap script is configured.
     pub has_script: bool,
-    /// Names of the methods, in the order in which they are tried; empty: initdb.
+    /// The names of the methods in the order in which they are tried. An empty list means initdb.
     #[serde(default)]
     pub methods: Vec<String>,
-    /// The method that is being tried: its index in `methods`.
+    /// The index in `methods` of the current method.
     #[serde(default)]
     pub method: usize,
-    /// The operator's limits for its steps.
+    /// The configured timeouts of the steps.
     #[serde(default)]
     pub limits: Limits,
-    /// The operator's programs that ended well: exit code and last lines.
+    /// The exit code and last output lines of each user-supplied command that succeeded.
     #[serde(default)]
     pub ran: Vec<Ran>,
-    /// The end of the restored cluster's recovery; `None`: it is not over, or there was none.
+    /// The point at which the restored cluster's recovery ended, or `None` if there was no recovery
+    /// or it has not ended.
     #[serde(default)]
     pub recovery: Option<RecoveryEnd>,
-    /// The failures of all methods so far, in words; empty without one.
+    /// The error messages of all methods so far, or empty if none failed.
     #[serde(default)]
     pub problem: String,
 }
 
-/// Time that the operator allows for each step; `None`: no limit.
+/// The configured timeout of each step. `None` means no timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// For a custom method, in ms.
+    /// The timeout for a custom method, in ms.
     pub method_ms: Option<Millis>,
-    /// For the recovery of a restored cluster, in ms.
+    /// The timeout for the recovery of a restored cluster, in ms.
     pub recovery_ms: Option<Millis>,
-    /// For `post_bootstrap`, in ms.
+    /// The timeout for `post_bootstrap`, in ms.
     pub script_ms: Option<Millis>,
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
 impl Bootstrap {
-    /// The method that is being tried.
+    /// Returns the name of the current method.
     pub fn method_name(&self) -> &str {
         self.methods.get(self.method).map_or(INITDB, String::as_str)
     }

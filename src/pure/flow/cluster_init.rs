@@ -1,7 +1,8 @@
-//! Cluster init: the code behind the names in `statecharts/cluster_init.json`.
+//! Implements the guards, actions and activities of `statecharts/cluster_init.json`.
 //!
-//! It runs under the lease that was granted for it, so a node that dies meanwhile blocks nothing:
-//! its lease runs out, its guard stops what it started, and another node may try.
+//! The flow runs under a lease granted for this purpose, so a node that dies during initialization
+//! does not block the cluster. Its lease expires, its guard stops any server it started, and
+//! another node may try.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -15,34 +16,38 @@ use crate::operation::{
 
 include!(concat!(env!("OUT_DIR"), "/cluster_init.rs"));
 
-/// A restore takes as long as it takes; the bootstrap knows the limits that the operator set.
+/// Effectively no timeout, because a restore can take arbitrarily long. The bootstrap flow enforces
+/// the configured timeouts.
 const NO_LIMIT_MS: Millis = 2 * 365 * 24 * 3_600_000;
-/// The part of a problem that goes into the log, which every node keeps.
+/// The maximum number of characters of an error message that are written to the Raft log, which
+/// every node stores.
 const REASON_CHARS_MAX: usize = 2000;
 
-/// The initialisation's knowledge; persisted with every transition.
+/// The knowledge of the cluster initialization flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterInit {
-    /// The lease under which the cluster is created.
+    /// The epoch of the lease under which the cluster is created.
     pub epoch: u64,
     /// This node's name.
     pub node: String,
-    /// Data lies here already: it is adopted, not created.
+    /// Whether the data directory already contains data, which is then adopted instead of created.
     pub has_data: bool,
-    /// A PostgreSQL that Surus did not start runs on it: it is adopted as it runs.
+    /// Whether a PostgreSQL server that Surus did not start is running on the data. It is adopted
+    /// without a restart.
     #[serde(default)]
     pub runs: bool,
-    /// The remote that a standby cluster begins as a copy of; `None`: a primary cluster.
+    /// The remote server from which a standby cluster is initialized, or `None` for a primary
+    /// cluster.
     pub remote: Option<Remote>,
-    /// The first dynamic configuration, `bootstrap.dcs`.
+    /// The initial dynamic configuration, `bootstrap.dcs`.
     pub config: Value,
-    /// Identity of the new cluster, once it is read; empty before.
+    /// The system identifier of the new cluster, or empty until it has been read.
     pub system_identifier: String,
-    /// The last failure, in words; empty without one.
+    /// The last error message, or empty if there was none.
     pub problem: String,
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
@@ -131,7 +136,8 @@ impl Flow for ClusterInit {
 }
 
 impl ClusterInit {
-    /// In a standby cluster nothing that lies here may write, not even for a moment.
+    /// Returns how to start adopted data. In a standby cluster the server must never accept writes,
+    /// not even briefly.
     fn adopted_as(&self) -> StartAs {
         match &self.remote {
             Some(remote) => StartAs::Standby { source: remote.source.clone() },
@@ -139,8 +145,9 @@ impl ClusterInit {
         }
     }
 
-    /// A part of another site's data is of no use, and would take the room of the next copy: it goes. What a method
-    /// with keep_data works on may be the operator's.
+    /// Returns the operation that cleans up after a failure. A partial copy of a remote cluster is
+    /// useless and would take the space needed for the next attempt, so it is deleted. Data used by
+    /// a method with keep_data may belong to the operator and is moved aside instead.
     fn set_aside(&self) -> Operation {
         let is_copy = |remote: &Remote| !remote.methods.iter().any(|method| method.keep_data);
         if self.remote.as_ref().is_some_and(is_copy) {
@@ -205,7 +212,8 @@ mod tests {
         assert!(flow.problem.contains("no host to copy from"), "{}", flow.problem);
     }
 
-    /// Three parts of the other site were kept, and filled the disk that the next copy had to fit on. Promise P7.
+    /// Retained partial copies of the remote cluster would fill the disk that the next copy needs
+    /// (P7).
     #[test]
     fn a_copy_that_came_to_nothing_takes_no_room_from_the_next() {
         let fate = |remote| init(remote).operation(Activity::SetAside);
@@ -219,7 +227,8 @@ mod tests {
         assert_eq!((copied(true), fate(None)), (aside.clone(), aside));
     }
 
-    /// Clients of a server that Surus has not started keep it, though no watchdog can be opened.
+    /// A server that Surus did not start keeps serving its clients, even if the watchdog cannot be
+    /// opened.
     #[test]
     fn only_what_surus_has_started_is_stopped_where_no_guard_starts() {
         for (runs, next) in [(true, State::GivingUp), (false, State::Stopping)] {

@@ -1,7 +1,7 @@
-//! Demote: the code behind the names in `statecharts/demote.json`.
+//! Implements the guards, actions and activities of `statecharts/demote.json`.
 //!
-//! Invariant: the guard stands down, and the lease goes back, only after no process of the data
-//! directory is left.
+//! Invariant: the guard is disarmed and the lease is released only after all processes using the
+//! data directory have exited.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -13,33 +13,34 @@ use crate::operation::{Operation, Release, Report, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/demote.rs"));
 
-/// The demotion's knowledge; persisted with every transition.
+/// The knowledge of the demotion flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Demote {
-    /// The first way of stopping; an immediate stop follows one that takes too long.
+    /// The initial shutdown mode. If that shutdown takes too long, an immediate shutdown follows.
     pub mode: StopMode,
-    /// The lease that is to be given back; `None`: it is over, or stays here.
+    /// The lease to release, or `None` if it has expired or this node keeps it.
     pub release: Option<Release>,
-    /// The end of our WAL after a clean stop; `None`: PostgreSQL did not stop cleanly, or did not
-    /// yet.
+    /// The end of this node's WAL after a clean shutdown, or `None` if PostgreSQL has not shut down
+    /// cleanly.
     pub shutdown: Option<Status>,
-    /// The lease of a leader whose cluster follows another one from now on; `None`: only this node
-    /// stops writing.
+    /// The leader's lease epoch if the whole cluster is becoming a standby cluster, or `None` if
+    /// only this node stops accepting writes.
     #[serde(default)]
     pub hands_over: Option<u64>,
-    /// Limit of the operation for an orderly stop, in ms; 0: an older version began it.
+    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
+    /// flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }
 
 impl Demote {
-    /// The end of a primary, or of a standby, whose cluster goes on as it is.
+    /// Creates a flow that stops a primary or a standby without changing the role of the cluster.
     pub fn new(mode: StopMode, release: Option<Release>, stop_ms: Millis) -> Demote {
         Demote { mode, release, shutdown: None, hands_over: None, stop_ms }
     }
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
@@ -123,7 +124,8 @@ mod tests {
     use crate::machine::{Machine, Record};
     use crate::postgres::wal::lsn::Lsn;
 
-    /// Only a cluster that follows another one from now on has an end to ship and to record.
+    /// The final WAL is shipped and its position recorded only when the cluster becomes a standby
+    /// cluster.
     #[test]
     fn after_a_clean_stop_comes_what_it_was_for() {
         let plain = Demote::new(StopMode::Fast, None, 0);
@@ -146,7 +148,7 @@ mod tests {
         }
     }
 
-    /// A standby that is started before the others may lack more than is allowed. Promise P2.
+    /// A standby that is started before the other members may lag by more than is allowed (P2).
     #[test]
     fn the_log_learns_where_the_wal_of_a_stopped_leader_ends() {
         let end = Some(Status { optime: Lsn(7), timeline: 2 });

@@ -1,8 +1,9 @@
-//! The flows: one file per chart in `statecharts/`, same names, one to one.
+//! The flows, with one module of the same name for each chart in `statecharts/`.
 //!
-//! A flow file is the struct of the flow's knowledge, the enum of its events, and five `match`es
-//! over the names that `statecharts/build.rs` generates. A name in a chart without code here does
-//! not compile. No flow imports another: it runs one by an operation.
+//! A flow module consists of a struct for the flow's knowledge, an enum of its events, and five
+//! `match` expressions over the names that `statecharts/build.rs` generates. A name that appears in
+//! a chart but has no code here causes a compile error. A flow never imports another flow, but runs
+//! it through an operation.
 pub mod any;
 pub mod bootstrap;
 pub mod cluster_init;
@@ -15,5 +16,5 @@ pub mod restart;
 pub mod standby_leader;
 pub mod switchover;
 
-/// Every chart compiled into the binary: its id and its JSON.
+/// The ID and JSON of every chart compiled into the binary.
 pub static BUILT_IN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/built_in.rs"));

@@ -1,7 +1,8 @@
-//! Node: the code behind the names in `statecharts/node.json`.
+//! Implements the guards, actions and activities of `statecharts/node.json`.
 //!
-//! The only flow that gets the whole situation as its event and runs the others. It keeps what its
-//! operations need (epoch, upstream, candidate), so that a restart of the daemon resumes them.
+//! This is the only flow that receives the whole situation as its event, and it runs the other
+//! flows. It stores what its operations need (epoch, upstream, candidate), so that they resume
+//! after a daemon restart.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -25,84 +26,90 @@ use guards::judge;
 
 include!(concat!(env!("OUT_DIR"), "/node.rs"));
 
-/// The node's knowledge beyond the situation; persisted with every transition.
+/// The knowledge of the node flow in addition to the situation, persisted with every transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Node {
-    /// Result of the last inspection of the data directory and its server.
+    /// The result of the last inspection of the data directory and its server.
     pub inspection: Inspection,
-    /// The lease under which this node leads, or led last; 0: it never led.
+    /// The epoch of the lease under which this node is or was last the leader, or 0 if it never
+    /// was.
     pub epoch: u64,
-    /// The timeline on which this node led when its flow last moved meanwhile; 0: none is known.
+    /// This node's timeline at its last transition as primary, or 0 if unknown.
     #[serde(default)]
     pub led_on: u32,
-    /// The timeline that the last promotion was to begin here, if that failed; 0: it did not.
+    /// The timeline of this node's last promotion if it failed, or 0 otherwise.
     #[serde(default)]
     pub failed_timeline: u32,
-    /// The server that this node streams from; `None`: none, or it was not set since the last build
-    /// or lead.
+    /// The server that this node streams from. `None` if there is none, or it has not been set
+    /// since the node was last rebuilt or leader.
     pub upstream: Option<Source>,
-    /// A reinitialize that the operator ordered: kept until it is done or cancelled.
+    /// A reinitialization requested by the operator, kept until it is completed or canceled.
     #[serde(default)]
     pub reinit: Option<ReinitOptions>,
-    /// The leader's timeline when this replica was last found to be behind it; 0: it never was.
+    /// The leader's timeline when this replica was last found to be behind it, or 0 if it never
+    /// was.
     #[serde(default)]
     pub timeline_behind_since: u32,
-    /// The same when this replica was found to hold what its leader never had.
+    /// The leader's timeline when this replica was last found to have WAL that the leader never
+    /// had.
     #[serde(default)]
     pub timeline_diverged_from: u32,
-    /// Index of the entry that ended the lease of the leader that this standby leaves, or left last; 0: none.
+    /// The index of the entry that ended the lease of the leader from which this standby is
+    /// detaching or last detached, or 0 if there is none.
     #[serde(default)]
     pub ended_at: u64,
-    /// The same once nothing is received from that leader any more.
+    /// The value of `ended_at` once this standby no longer receives WAL from that leader.
     #[serde(default)]
     pub detached_at: u64,
-    /// Settings for a return to the cluster, of the last situation.
+    /// The rejoin settings from the last situation.
     pub rules: RejoinRules,
-    /// The permission to remove data for a build; `None`: only unfinished copies of our own.
+    /// The permission to delete data for a replica build. With `None`, only this node's incomplete
+    /// copies may be deleted.
     pub permission: Option<WipePermission>,
-    /// `pre_promote` is set.
+    /// Whether `pre_promote` is set.
     pub pre_promote: bool,
-    /// The newest reserved timeline, for this node's promotion: a daemon that has just come back
-    /// knows less of the log.
+    /// The newest reserved timeline, used for this node's promotion. It is stored because a
+    /// restarted daemon may not have applied as much of the Raft log.
     #[serde(default)]
     pub reserved_timeline: u32,
-    /// The remote that the cluster follows; `None`: a primary cluster.
+    /// The remote server that the cluster follows, or `None` for a primary cluster.
     pub remote: Option<Remote>,
-    /// The ordered restart starts a primary: decided by whether this node leads. The last answer of
-    /// SQL may be old, or missing.
+    /// Whether the requested restart starts a primary. This depends on whether the node is the
+    /// leader, because the last SQL result may be stale or missing.
     #[serde(default)]
     pub writes: bool,
-    /// The switchover that is due, and the member that takes over; without one the request is
-    /// dropped.
+    /// The switchover that is due, and the member that takes over. Without such a member, the
+    /// request is dropped.
     pub hand_over: Option<(FailoverRequest, Option<String>)>,
-    /// The next step towards the wanted synchronous set; `None`: none is due.
+    /// The next step toward the desired synchronous set, or `None` if no step is due.
     pub sync_step: Option<SyncStep>,
-    /// The version of the synchronous set that the step is for.
+    /// The version of the synchronous set to which the step applies.
     #[serde(default)]
     pub sync_version: u64,
-    /// No proposal about the synchronous set can be on its way any more. One without an answer may
-    /// still be applied much later; so this is only known after another one was applied.
+    /// Whether no proposal about the synchronous set can still be in flight. An unanswered proposal
+    /// may be applied much later, so this is known only after a later proposal has been applied.
     #[serde(default)]
     pub sync_settled: bool,
-    /// This node began to create a cluster in this data directory, and the log does not know that
-    /// cluster yet: what a failure leaves of it never had clients.
+    /// Whether this node started to create a cluster in this data directory that is not yet
+    /// recorded in the Raft log. Data left by a failed attempt has then never had clients.
     #[serde(default)]
     pub created_here: bool,
-    /// This node itself stopped PostgreSQL, in a step that includes its start: in a pause nothing else is started.
+    /// Whether this node stopped PostgreSQL in a step that also starts it again. During a pause,
+    /// PostgreSQL is started only in that case.
     #[serde(default)]
     pub stopped_here: bool,
-    /// The cluster was paused in the last situation that was taken over.
+    /// Whether the cluster was paused in the last recorded situation.
     #[serde(default)]
     pub paused: bool,
-    /// This node held the lease in the last situation: at a stop of the daemon the lease is given
-    /// back.
+    /// Whether this node held the lease in the last situation. If so, the lease is released when
+    /// the daemon stops.
     pub led_when_stopped: bool,
 }
 
-/// The events of a node.
+/// The events of the node flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// Sent on every change, and at least once a `loop_wait`.
+    /// Sent on every change, and at least once per `loop_wait`.
     SituationChanged(Box<Situation>),
     PostgresDied,
 }

@@ -1,6 +1,6 @@
-//! Promote: the code behind the names in `statecharts/promote.json`.
+//! Implements the guards, actions and activities of `statecharts/promote.json`.
 //!
-//! Invariant (promise P1): the guard is armed for this very epoch before PostgreSQL leaves
+//! Invariant (promise P1): the guard is armed for exactly this epoch before PostgreSQL leaves
 //! recovery.
 use serde::{Deserialize, Serialize};
 
@@ -17,29 +17,29 @@ include!(concat!(env!("OUT_DIR"), "/promote.rs"));
 
 const HOUR_MS: Millis = 3_600_000;
 
-/// The promotion's knowledge; persisted with every transition.
+/// The knowledge of the promotion flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Promote {
-    /// The lease under which this node leads.
+    /// The epoch of the lease under which this node becomes the leader.
     pub epoch: u64,
     /// This node's name.
     pub node: String,
-    /// `pre_promote` is set.
+    /// Whether `pre_promote` is set.
     pub pre_promote: bool,
-    /// PostgreSQL does not run yet: it is started as a standby first.
+    /// Whether PostgreSQL is stopped and must first be started as a standby.
     pub start_needed: bool,
-    /// The timeline to begin; 0: the next one.
+    /// The timeline reserved for this promotion, or 0 for the next timeline.
     #[serde(default)]
     pub set_aside: u32,
-    /// The timeline that was begun; 0 before.
+    /// The new timeline, or 0 before the promotion.
     pub timeline: u32,
-    /// The history of that timeline, oldest switch first; empty before, and where the new timeline
-    /// has no parent.
+    /// The history of the new timeline, oldest switch first. It is empty before the promotion and
+    /// if the timeline has no parent.
     #[serde(default)]
     pub way: Vec<Switch>,
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
@@ -66,7 +66,7 @@ impl Implementation<Names, Input<Promote>> for Promote {
 }
 
 impl Promote {
-    /// The parent timeline that was left, as the history file has it.
+    /// Returns the history row for the parent timeline, as recorded in the timeline history file.
     fn row(&self) -> HistoryRow {
         let left = self.way.last().copied().unwrap_or(Switch { timeline: 0, at: Lsn(0) });
         HistoryRow {
@@ -111,7 +111,7 @@ impl Flow for Promote {
             Delay::GuardTimeout => 10_000,
             Delay::ScriptTimeout => 300_000,
             Delay::StartTimeout => 300_000,
-            // The operation gives up as soon as replay stands still.
+            // The operation itself fails as soon as replay stops making progress.
             Delay::PromoteTimeout => 25 * HOUR_MS,
         }
     }
@@ -158,7 +158,8 @@ mod tests {
         assert_eq!((flow.row().timeline, flow.row().lsn), (2, Lsn(9)));
     }
 
-    /// PostgreSQL was stopped for it, and could not be chosen again while it started.
+    /// Otherwise PostgreSQL would be stopped, and the node could not be elected again until it had
+    /// restarted.
     #[test]
     fn a_node_that_has_led_before_keeps_its_standby() {
         let (_, step) = Machine::start(promotion(false, false));

@@ -1,7 +1,7 @@
-//! Rejoin: the code behind the names in `statecharts/rejoin.json`.
+//! Implements the guards, actions and activities of `statecharts/rejoin.json`.
 //!
-//! Invariant (promise P4): diverged data is removed only if the operator's configuration says so by
-//! name; otherwise it is moved aside and kept.
+//! Invariant (promise P4): diverged data is removed only if a configuration key explicitly allows
+//! it. Otherwise it is moved aside and kept.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -14,19 +14,19 @@ include!(concat!(env!("OUT_DIR"), "/rejoin.rs"));
 
 const HOUR_MS: Millis = 3_600_000;
 
-/// The rejoin's knowledge; persisted with every transition.
+/// The knowledge of the rejoin flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rejoin {
-    /// The server to compare with, to rewind to and to follow.
+    /// The server to compare with, rewind to and follow.
     pub source: Source,
-    /// The operator's settings for diverged data.
+    /// The configured handling of diverged data.
     pub rules: RejoinRules,
-    /// The reason for which pg_rewind could not be tried, in words; empty without one.
+    /// The reason why pg_rewind could not be attempted, or empty if there is none.
     #[serde(default)]
     pub problem: String,
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
@@ -87,13 +87,13 @@ impl Flow for Rejoin {
 }
 
 impl Rejoin {
-    /// A rejoin that begins.
+    /// Creates the initial knowledge of a rejoin.
     pub fn new(source: Source, rules: RejoinRules) -> Rejoin {
         Rejoin { source, rules, problem: String::new() }
     }
 
-    /// Removes or moves the data. Two of the operator's keys permit removal: one after a failed
-    /// pg_rewind, one without any.
+    /// Returns the operation that removes the data or moves it aside. Two configuration keys permit
+    /// removal: one only after a failed pg_rewind, the other regardless of pg_rewind.
     fn set_aside(&self) -> Operation {
         let key = match (self.rules.use_pg_rewind, &self.rules) {
             (true, rules) if rules.remove_on_rewind_failure => ON_REWIND_FAILURE,
@@ -112,7 +112,8 @@ mod tests {
     use super::*;
     use crate::machine::Machine;
 
-    /// What is done with diverged data under these rules, when a rewind that is tried fails.
+    /// Returns the operation applied to diverged data under these rules, if any attempted rewind
+    /// fails.
     fn fate(use_pg_rewind: bool, on_failure: bool, on_divergence: bool) -> Operation {
         let rules = RejoinRules {
             use_pg_rewind,
@@ -136,7 +137,7 @@ mod tests {
         machine.knowledge().operation(Activity::SetAside)
     }
 
-    /// The data may be the only ones that can lead next: the source is gone.
+    /// The source is gone, so this data may be the only copy that can become the next leader.
     #[test]
     fn a_rewind_that_cannot_be_tried_leaves_the_data() {
         let rules = RejoinRules { use_pg_rewind: true, ..RejoinRules::default() };
@@ -150,7 +151,8 @@ mod tests {
         assert_eq!(machine.knowledge().problem(), Some("it is gone"));
     }
 
-    /// Removed where the operator's key covers the case, and by that key's name; else kept.
+    /// The data is removed, citing the key, if a configuration key covers the case. Otherwise it is
+    /// kept.
     /// Spec: RW-2.
     #[test]
     fn diverged_data_goes_only_by_the_operators_key() {
@@ -159,11 +161,11 @@ mod tests {
             let what = format!("remove_data_directory_on_{key}");
             Operation::ClearDataDirectory { permission: WipePermission::Operator { what } }
         };
-        // Without pg_rewind the key about its failure does not count.
+        // Without pg_rewind, the key for a rewind failure does not apply.
         assert_eq!(fate(false, false, false), aside);
         assert_eq!(fate(false, true, false), aside);
         assert_eq!(fate(false, false, true), removed("diverged_timelines"));
-        // With it, either key covers data that a failed rewind left.
+        // With pg_rewind, either key covers the data left by a failed rewind.
         assert_eq!(fate(true, false, false), aside);
         assert_eq!(fate(true, true, false), removed("rewind_failure"));
         assert_eq!(fate(true, false, true), removed("diverged_timelines"));

@@ -1,11 +1,11 @@
-//! Replica build: the code behind the names in `statecharts/replica_build.json`.
+//! Implements the guards, actions and activities of `statecharts/replica_build.json`.
 //!
-//! Fills an empty node with a copy of the cluster. A restart of the daemon resumes the build at the
-//! state it had reached; a build that failed is tried again for ever, less and less often, and
-//! shows meanwhile what failed and when it goes on.
+//! The flow creates a replica on an empty node. After a daemon restart, the build resumes in the
+//! state that it had reached. A failed build is retried indefinitely with increasing delays, and
+//! meanwhile reports what failed and when the next attempt starts.
 //!
-//! Invariant: the permission to empty the data directory is used for what it was given for. Once
-//! the directory was emptied, only our own unfinished copies may be removed.
+//! Invariant: the permission to empty the data directory is used only for the data for which it was
+//! given. Once the directory has been emptied, only this node's incomplete copies may be removed.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -29,82 +29,88 @@ pub use trial::Trial;
 
 include!(concat!(env!("OUT_DIR"), "/replica_build.rs"));
 
-/// The method that is built in: pg_basebackup.
+/// The name of the built-in method, which runs pg_basebackup.
 pub const BASEBACKUP: &str = "basebackup";
 
 const HOUR_MS: Millis = 3_600_000;
-/// The wait after the first round of failures, or the first failed start; it doubles with every one.
+/// The backoff after the first failed round or the first failed start. It doubles with each further
+/// failure.
 const RETRY_MS_MIN: Millis = 5_000;
 const RETRY_MS_MAX: Millis = 60_000;
 
-/// The build's knowledge; persisted with every transition.
+/// The knowledge of the replica build flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaBuild {
-    /// This node's name. The pause between rounds is drawn from it, so that nodes that failed
-    /// together do not come back together.
+    /// This node's name. It seeds the jitter of the backoff, so that nodes that failed together do
+    /// not retry together.
     #[serde(default)]
     pub node: String,
-    /// The methods in the order in which they are tried; never empty. Each round has those that are configured then.
+    /// The methods in the order in which they are tried. The list is never empty, and is refreshed
+    /// from the configuration for each round.
     pub methods: Vec<Method>,
     /// The permission to empty the data directory.
     pub permission: WipePermission,
-    /// The operator's order, if this is a reinitialize; else all defaults.
+    /// The operator's options if this is a reinitialization, otherwise the defaults.
     #[serde(default)]
     pub reinit: ReinitOptions,
-    /// The cluster begins with this copy, which another member could make as well.
+    /// Whether this build creates the cluster, which another member could do instead.
     #[serde(default)]
     pub creates: bool,
     /// The servers to copy from in this round, best first.
     #[serde(default)]
     pub sources: Vec<Source>,
-    /// The source being tried: its index in `sources`.
+    /// The index in `sources` of the current source.
     #[serde(default)]
     pub source_at: usize,
-    /// No member led when this round began: only methods that need no leader are run.
+    /// Whether there was no leader when this round started. Only methods that need no leader are
+    /// then run.
     #[serde(default)]
     pub leaderless: bool,
-    /// The method being tried: its index in `methods`.
+    /// The index in `methods` of the current method.
     pub method: usize,
-    /// The round being tried, from 0.
+    /// The number of the current round, starting at 0.
     pub attempt: u32,
-    /// The member that leads now; `None`: none does. Empty: this node, of a standby cluster.
+    /// The current leader, or `None` if there is none. An empty name means that this node is the
+    /// standby leader.
     #[serde(default)]
     pub leader: Option<String>,
-    /// The server to stream from when the copy is there; `None`: none is known.
+    /// The server to stream from once the copy is complete, or `None` if none is known.
     #[serde(default)]
     pub upstream: Option<Source>,
-    /// The lease under which the sources were chosen.
+    /// The lease epoch under which the sources were chosen.
     #[serde(default)]
     pub epoch: u64,
-    /// The data directory could not be emptied, though nothing runs on it.
+    /// Whether the data directory could not be emptied although no process was using it.
     #[serde(default)]
     pub refused: bool,
-    /// Failed starts on the copy that lies here.
+    /// The failed starts of PostgreSQL on the current copy.
     #[serde(default)]
     pub trial: Trial,
-    /// Whole copies so far that were given up as PostgreSQL did not run on them.
+    /// The number of complete copies that were discarded because PostgreSQL could not run on them.
     #[serde(default)]
     pub useless_copies: u32,
-    /// The last failures of all rounds, oldest first; at most 10.
+    /// The 10 most recent failures across all rounds, oldest first.
     #[serde(default)]
     pub failures: Vec<Failure>,
 }
 
-/// The events of the build.
+/// The events of the replica build flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// Sent at every cycle.
+    /// Sent on every HA loop iteration.
     TopologyChanged {
-        /// The member that leads; `None`: none does. Empty: this node, of a standby cluster.
+        /// The current leader, or `None` if there is none. An empty name means that this node is
+        /// the standby leader.
         leader: Option<String>,
-        /// The server to stream from when the copy is there.
+        /// The server to stream from once the copy is complete.
         upstream: Option<Source>,
-        /// The servers that can be copied, best first.
+        /// The servers available as sources, best first.
         offers: Vec<Offer>,
-        /// Number of the newest lease; under another one a leader may lack WAL of the copy.
+        /// The epoch of the newest lease. The leader of another epoch may lack WAL that the copy
+        /// contains.
         #[serde(default)]
         epoch: u64,
-        /// The methods that are configured now; empty: an older version did not say.
+        /// The currently configured methods. The list is empty in an event from an older version.
         #[serde(default)]
         methods: Vec<Method>,
     },
@@ -113,7 +119,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// The event of this situation. A standby cluster's leader copies from the remote.
+    /// Returns the event for this situation. A standby leader copies from the remote server.
     pub fn of(situation: &Situation) -> Event {
         if situation.requests.cancel_build {
             return Event::Cancel;
@@ -122,7 +128,7 @@ impl Event {
         let (leader, own) = match &situation.lease {
             LeaseStatus::Nobody => (None, false),
             LeaseStatus::Theirs { leader } => (leader.clone(), false),
-            // A standby cluster that follows an archive is copied like one without a leader.
+            // A standby cluster that follows an archive is built like a cluster without a leader.
             LeaseStatus::Mine { .. } if remote().is_none() => (None, true),
             LeaseStatus::Mine { .. } => (Some(String::new()), true),
         };
@@ -138,7 +144,8 @@ impl Event {
 }
 
 impl ReplicaBuild {
-    /// From its input; without methods it is `basebackup`, as in Patroni.
+    /// Creates the initial knowledge from the flow's input. As in Patroni, the default method is
+    /// `basebackup`.
     pub fn new(
         node: &str,
         permission: WipePermission,
@@ -170,13 +177,15 @@ impl ReplicaBuild {
         self.methods.get(self.method).unwrap_or(&self.methods[0])
     }
 
-    /// The source of the method being tried; `None` where it restores without a leader.
+    /// Returns the source for the current method, or `None` if the method restores without a
+    /// leader.
     pub fn source(&self) -> Option<&Source> {
         let wanted = !self.leaderless || self.method().name == BASEBACKUP;
         self.sources.get(self.source_at).filter(|_| wanted)
     }
 
-    /// Doubled with every failure before, and a quarter more or less, drawn from name and number.
+    /// Returns the backoff, which doubles with each previous failure. It has a jitter of ±25%,
+    /// seeded from the node name and the failure count.
     fn retry_ms(&self, failures: u32) -> Millis {
         let base = (RETRY_MS_MIN << failures.min(10)).min(RETRY_MS_MAX);
         let seed = format!("{} {failures}", self.node);
@@ -298,7 +307,8 @@ impl Flow for ReplicaBuild {
             Delay::LeaderlessDelay => 10_000,
             Delay::CheckTimeout => 60_000,
             Delay::LocalTimeout => 600_000,
-            // A big cluster takes days; a tool that stands still is for its operator to notice.
+            // Copying a large cluster takes days. A stalled tool is left for the operator to
+            // notice.
             Delay::CopyTimeout => 30 * 24 * HOUR_MS,
             Delay::StartTimeout => 24 * HOUR_MS,
             Delay::StallTimeout => HOUR_MS,

@@ -1,4 +1,4 @@
-//! Restart: the code behind the names in `statecharts/restart.json`.
+//! Implements the guards, actions and activities of `statecharts/restart.json`.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -9,33 +9,36 @@ use crate::operation::{Operation, StartAs, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
 
-/// Time for the leader to take a standby out of the synchronous set, in ms: two cycles by default.
+/// The time in ms that the leader has to remove a standby from the synchronous set: two HA loop
+/// iterations with the default settings.
 const LEAVE_MS: Millis = 4_000;
 
-/// The restart's knowledge; persisted with every transition.
+/// The knowledge of the restart flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Restart {
     /// The role in which PostgreSQL is started.
     pub start_as: StartAs,
-    /// PostgreSQL ended by itself: there is nothing to stop.
+    /// Whether PostgreSQL exited unexpectedly, so that there is nothing to stop.
     pub crashed: bool,
-    /// Limit of the start in ms: after it another member shall lead, if one can; 0: at once.
+    /// The start timeout in ms, after which another member should become the leader if one can. 0
+    /// means immediately.
     pub start_timeout_ms: Millis,
-    /// That limit has passed.
+    /// Whether the start timeout has expired.
     #[serde(default)]
     pub timed_out: bool,
-    /// Another member could take over, by the latest facts.
+    /// Whether another member could take over, according to the latest facts.
     #[serde(default)]
     pub another_can_lead: bool,
-    /// Limit of the operation for an orderly stop, in ms; 0: an older version began it.
+    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
+    /// flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }
 
-/// The events of the restart, besides the results of its own work.
+/// The events of the restart flow, other than the results of its operations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// Sent when it changes whether another member can lead.
+    /// Sent when `another_can_lead` changes.
     SituationChanged { another_can_lead: bool },
 }
 
@@ -150,7 +153,7 @@ mod tests {
         handle(machine, Input::Event(Event::SituationChanged { another_can_lead }))
     }
 
-    /// The situation comes in every cycle.
+    /// The situation is delivered on every HA loop iteration.
     #[test]
     fn only_news_of_another_leader_is_an_event() {
         let known = Restart::new(StartAs::Primary { epoch: 3 }, true, 0);

@@ -1,7 +1,7 @@
-//! Standby leader: the code behind the names in `statecharts/standby_leader.json`.
+//! Implements the guards, actions and activities of `statecharts/standby_leader.json`.
 //!
-//! Invariant: a remote of another system identifier is not followed, and the cluster is promoted
-//! only after the log has an entry that it follows no other any more.
+//! Invariant: a remote server with a different system identifier is never followed. The cluster is
+//! promoted only after the Raft log records that it is no longer a standby cluster.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -16,30 +16,30 @@ use crate::operation::{Operation, Remote, Report};
 
 include!(concat!(env!("OUT_DIR"), "/standby_leader.rs"));
 
-/// The standby leader's knowledge; persisted with every transition.
+/// The knowledge of the standby leader flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StandbyLeader {
-    /// The lease under which this node leads.
+    /// The epoch of the lease under which this node is the standby leader.
     pub epoch: u64,
-    /// The remote that it follows.
+    /// The remote server that this node follows.
     pub remote: Remote,
-    /// The switchover that is due, and the member that takes over; without one the request is
-    /// dropped.
+    /// The switchover that is due, and the member that takes over. Without such a member, the
+    /// request is dropped.
     #[serde(default)]
     pub hand_over: Option<(FailoverRequest, Option<String>)>,
-    /// The newest timeline of this server and of the remote when the promotion was judged; 0
-    /// before.
+    /// The newest timeline of this server and the remote when the promotion was decided, or 0
+    /// before that.
     #[serde(default)]
     pub timeline: u32,
-    /// Version of the configuration under which the promotion was judged; 0 before.
+    /// The configuration version under which the promotion was decided, or 0 before that.
     #[serde(default)]
     pub config_version: u64,
 }
 
-/// The events of the standby leader.
+/// The events of the standby leader flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// Sent at every cycle.
+    /// Sent on every HA loop iteration.
     SituationChanged(Box<Situation>),
 }
 
@@ -65,7 +65,7 @@ impl StandbyLeader {
             Guard::IsBehindRemote => same && s.standby.behind_remote,
             Guard::IsBackOnCourse => !s.standby.behind_remote,
             Guard::PostmasterIsGone => !s.local.postmaster_alive,
-            Guard::HasDiverged => false, // judged from a report, below
+            Guard::HasDiverged => false, // evaluated from a report below
         }
     }
 }
@@ -84,8 +84,8 @@ impl Implementation<Names, Input<StandbyLeader>> for StandbyLeader {
         match action {
             Action::TakeRemote => self.remote = s.standby.remote.clone().unwrap_or_default(),
             Action::TakeTimeline => {
-                // A member may have followed the other site to a timeline that this one never saw:
-                // ours gets a number of its own, so that the two are told apart.
+                // A member may have followed the remote cluster to a timeline that this node never
+                // saw. The new timeline gets a higher ID, so that the two can be distinguished.
                 self.timeline = s.local.timeline.max(s.standby.remote_timeline);
                 self.config_version = s.cluster.config_version;
             }
@@ -168,7 +168,8 @@ mod tests {
     use crate::node::situation::{HandOver, LeaseStatus, LocalServer, StandbyStatus};
     use crate::operation::Source;
 
-    /// The other site may be behind, and not promoted yet: ours is not rewound to that.
+    /// A remote server that is not promoted yet may be behind, and the local data must not be
+    /// rewound to it.
     #[test]
     fn ours_is_compared_with_a_primary_only() {
         for (writes, wanted) in [(true, State::Comparing), (false, State::Pointing)] {
@@ -196,11 +197,11 @@ mod tests {
         HandOver { request: FailoverRequest::default(), candidate: candidate.map(str::to_owned) }
     }
 
-    /// The log gets what was in force when the step was judged.
+    /// The Raft log receives the values that were in effect when the step was decided.
     #[test]
     fn what_a_step_needs_is_taken_from_the_situation() {
         let mut flow = StandbyLeader::new(3, Remote::default());
-        // Of a switchover that found no member.
+        // Left over from a switchover that found no candidate.
         flow.hand_over = Some((FailoverRequest::default(), None));
         let remote = Remote { source: Some(Source::remote("r", 1, None)), ..Remote::default() };
         let standby = StandbyStatus {
@@ -227,7 +228,8 @@ mod tests {
 
     type Bend = fn(&mut Situation);
 
-    /// Does this guard hold for a leader that follows `r`, after this change of its situation?
+    /// Evaluates `guard` for a standby leader that follows `r`, after the closure has modified its
+    /// situation.
     fn holds(guard: Guard, bend: Bend) -> bool {
         let remote = Remote { source: Some(Source::remote("r", 1, None)), ..Remote::default() };
         let mut situation = Situation {
@@ -268,7 +270,8 @@ mod tests {
         assert!(!holds(Guard::HandOverIsDue, |s| s.hand_over = Some(hands_over(None))));
     }
 
-    /// Another one would lead than the operator has named, or an order that came since would be gone.
+    /// Otherwise a member other than the requested one could become leader, or a newer request
+    /// could be dropped.
     #[test]
     fn the_log_gets_the_member_and_the_order_that_are_meant() {
         let request = FailoverRequest { candidate: Some("b".into()), ..FailoverRequest::default() };

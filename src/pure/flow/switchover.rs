@@ -1,7 +1,7 @@
-//! Switchover: the code behind the names in `statecharts/switchover.json`.
+//! Implements the guards, actions and activities of `statecharts/switchover.json`.
 //!
-//! Runs on the leader that hands over. The other half is the arbiter's grant and the candidate's
-//! promotion; nothing has to be timed between them.
+//! This flow runs on the outgoing leader. The arbiter's grant and the candidate's promotion
+//! complete the switchover, and require no timing coordination with this flow.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -14,25 +14,26 @@ use crate::operation::{Operation, Report, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/switchover.rs"));
 
-/// The switchover's knowledge; persisted with every transition.
+/// The knowledge of the switchover flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Switchover {
-    /// The lease that is handed over.
+    /// The epoch of the lease that is handed over.
     pub epoch: u64,
-    /// The member that takes over; `None`: the arbiter chooses.
+    /// The member that takes over, or `None` if the arbiter chooses.
     pub candidate: Option<String>,
-    /// The checkpoint before the stop; `None`: there was none yet.
+    /// The position of the checkpoint taken before the shutdown, or `None` if there was none yet.
     #[serde(default)]
     pub checkpoint: Option<Status>,
-    /// The end of our WAL after a clean stop; `None`: PostgreSQL did not stop cleanly, or did not
-    /// yet.
+    /// The end of this node's WAL after a clean shutdown, or `None` if PostgreSQL has not shut down
+    /// cleanly.
     pub shutdown: Option<Status>,
-    /// Limit of the operation for an orderly stop, in ms; 0: an older version began it.
+    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
+    /// flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }
 
-/// Nothing but its own work moves it.
+/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {}
 
@@ -112,7 +113,7 @@ impl Flow for Switchover {
 impl FollowsSituation for Switchover {}
 
 impl Switchover {
-    /// Of this lease, from its beginning.
+    /// Creates the initial knowledge for a switchover of the lease `epoch`.
     pub fn new(epoch: u64, candidate: Option<String>) -> Switchover {
         Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0 }
     }
@@ -139,7 +140,7 @@ mod tests {
         Machine::resume(Record { to: String::from(state), ..step.record }).0
     }
 
-    /// A fast shutdown that became an immediate one reports no position.
+    /// A fast shutdown that escalated to an immediate shutdown reports no WAL position.
     #[test]
     fn without_a_shutdown_checkpoint_the_leader_goes_on() {
         let position = Report::At { timeline: 2, lsn: Lsn(7) };
@@ -153,7 +154,7 @@ mod tests {
         }
     }
 
-    /// The next leader is measured by it.
+    /// The next leader's WAL position is compared with this position.
     #[test]
     fn the_lease_goes_back_with_the_end_of_the_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });
@@ -166,7 +167,8 @@ mod tests {
         }
     }
 
-    /// While it writes, the candidate is to follow; once it has stopped, all of it counts. Promise P2.
+    /// While the primary accepts writes, the candidate only has to keep up. After the shutdown it
+    /// must have all WAL (P2).
     #[test]
     fn a_candidate_has_to_hold_the_end_of_the_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });
@@ -189,7 +191,8 @@ mod tests {
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
     }
 
-    /// In a pause the arbiter chooses no leader by itself: who has received everything is named.
+    /// During a pause the arbiter does not choose a leader, so the member that has received all WAL
+    /// is named explicitly.
     #[test]
     fn the_member_that_has_everything_is_the_candidate() {
         let mut machine = at("awaiting_any");
@@ -200,7 +203,7 @@ mod tests {
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
     }
 
-    /// After an immediate shutdown it is unknown what the candidate lacks.
+    /// After an immediate shutdown it is unknown how much WAL the candidate lacks.
     #[test]
     fn without_a_fast_shutdown_nobody_is_handed_anything() {
         let candidate = Some(String::from("b"));

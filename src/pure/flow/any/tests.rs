@@ -1,4 +1,4 @@
-//! What flows begin with, and how long each of their steps may take.
+//! Tests the initial knowledge of flows and the timeouts of their steps.
 use super::*;
 use crate::chart::Name;
 use crate::machine::Delay;
@@ -13,7 +13,7 @@ impl AnyJournal for Nowhere {
     }
 }
 
-/// The knowledge of a flow that has just begun from this input.
+/// Returns the knowledge of a flow that has just started from `input`.
 fn begun(input: FlowInput, local: Local) -> Value {
     start(input, local, &mut Nowhere).expect("nowhere takes all").0.knowledge()
 }
@@ -26,7 +26,7 @@ fn read<F: Flow>(knowledge: Value) -> F {
     serde_json::from_value(knowledge).expect("knowledge is read back")
 }
 
-/// The delays of this flow in s, by what they limit.
+/// Returns the name and duration in seconds of each delay of `flow`.
 fn delays<F: Flow>(flow: &F) -> String {
     let told = |(delay, name): &(Delay<F>, &str)| {
         let what = name.trim_end_matches("_timeout").trim_end_matches("_delay");
@@ -37,7 +37,7 @@ fn delays<F: Flow>(flow: &F) -> String {
     all.join(" ")
 }
 
-/// Clients wait for most of them, and so does an operator at a command.
+/// Clients wait for most of these delays, as does an operator who has run a command.
 #[test]
 fn each_delay_is_as_long_as_it_was_chosen() {
     let creation = FlowInput::ClusterInit { epoch: 1, has_data: false, runs: false, remote: None };
@@ -67,7 +67,7 @@ fn each_delay_is_as_long_as_it_was_chosen() {
     assert_eq!(found, chosen);
 }
 
-/// The operation itself ends an orderly stop that takes too long.
+/// The operation itself escalates a fast shutdown that takes too long.
 #[test]
 fn a_stop_may_take_as_long_as_it_is_allowed_and_a_moment_more() {
     use super::super::{demote, restart, switchover};
@@ -97,7 +97,7 @@ fn work_on_much_data_has_hours_or_days() {
     assert_eq!(delays.map(|delay| delay / 3_600_000), [720, 24, 6, 25]);
 }
 
-/// The lease may go to a stopped copy.
+/// The lease may be granted to a stopped replica.
 #[test]
 fn a_server_that_does_not_run_is_started_before_its_promotion() {
     for (start_needed, postgres_runs, starts) in
@@ -153,7 +153,8 @@ fn a_cause_is_told_by_the_words_of_its_chart() {
     assert_eq!((told("start"), cause_sentence("no_flow", "postgres_died")), (None, None));
 }
 
-/// A shutdown that writes much would be cut off after a minute, and a switchover given up.
+/// Otherwise a shutdown with a lot to write would be aborted after one minute, and a switchover
+/// would be abandoned.
 #[test]
 fn each_flow_that_stops_postgresql_knows_how_long_that_may_take() {
     let start_as = StartAs::Primary { epoch: 1 };

@@ -1,4 +1,4 @@
-//! The actions of the flow `node`: what it takes over from a report or a situation.
+//! The actions of the node flow, which copy data from a report or a situation into its knowledge.
 use super::{Action, Node};
 use crate::cluster::sync::SyncStep;
 use crate::machine::Input;
@@ -6,7 +6,7 @@ use crate::node::situation::{LeaseStatus, Situation};
 use crate::operation::{REINITIALIZE, Report, WipePermission};
 
 impl Node {
-    /// The actions that need no situation.
+    /// Applies the actions that do not need a situation.
     pub(super) fn note(&mut self, action: Action, input: &Input<Self>) {
         match action {
             Action::NoteInspection => {
@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// The actions that take something from the situation.
+    /// Applies the actions that read the situation.
     pub(super) fn take(&mut self, action: Action, s: &Situation) {
         match action {
             Action::NoteInspection
@@ -48,7 +48,7 @@ impl Node {
             | Action::TakeStanding
             | Action::NoteSyncSettled
             | Action::TakeRemote => {}
-            // Its guard stopped it for this node, if one is armed.
+            // If a guard is armed, it stopped PostgreSQL on this node's behalf.
             Action::NoteOwnStop => {
                 self.stopped_here = s.local.postmaster_alive || s.local.armed.is_some();
             }
@@ -77,7 +77,8 @@ impl Node {
     }
 
     pub(super) fn take_epoch(&mut self, s: &Situation) {
-        // What was asked of a replica is not done to what has led since.
+        // A reinitialization requested for a replica must not be applied to a node that has since
+        // become the leader.
         self.reinit = None;
         let creates = matches!(s.lease, LeaseStatus::Mine { creates: true, .. });
         self.created_here = creates && (self.created_here || !self.own().has_copy());
@@ -85,9 +86,9 @@ impl Node {
         self.upstream = None;
     }
 
-    /// Takes the next step over. PostgreSQL may not wait for fewer standbys while a proposal may be
-    /// on its way that names those it waits for: first the present set is written into the log once
-    /// more, which makes any such proposal void.
+    /// Records the next step for the synchronous set. PostgreSQL must not wait for fewer standbys
+    /// while a proposal that lists its current standbys may be in flight. The current set is
+    /// therefore first written to the Raft log again, which invalidates any such proposal.
     pub(super) fn take_sync_step(&mut self, s: &Situation) {
         let unsettled = s.sync.barrier.clone().filter(|_| !self.sync_settled);
         self.sync_version = s.sync.version;
@@ -110,7 +111,8 @@ mod tests {
     use crate::node::situation::{HandOver, OperatorRequests};
     use crate::operation::ReinitOptions;
 
-    /// Else the member of an earlier switchover gets the lease, and a copy is made as the operator no longer wants it.
+    /// Otherwise the candidate of an earlier switchover would get the lease, and a replica would be
+    /// rebuilt with outdated options.
     #[test]
     fn the_last_order_of_an_operator_counts() {
         let hand_over = Some((FailoverRequest::default(), Some(String::from("b"))));
@@ -127,7 +129,7 @@ mod tests {
         assert!(node.reinit.is_some_and(|reinit| reinit.from_leader));
     }
 
-    /// Other members that may lead go first then. Promise P7.
+    /// Other eligible members are then preferred (P7).
     #[test]
     fn a_timeline_that_could_not_be_begun_is_kept() {
         let (_, step) = Machine::start(Node { reserved_timeline: 4, ..Node::default() });
@@ -137,7 +139,8 @@ mod tests {
         assert_eq!((node.state(), node.knowledge().failed_timeline), (State::ReleasingLease, 4));
     }
 
-    /// The scripts of two members hung for longer than a ttl, and a third was never asked. Promise P7.
+    /// Otherwise two members whose scripts hang for longer than a ttl could keep a third member
+    /// from ever being tried (P7).
     #[test]
     fn a_promotion_that_a_script_forbade_has_failed() {
         let (_, step) = Machine::start(Node { reserved_timeline: 4, ..Node::default() });

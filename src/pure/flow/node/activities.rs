@@ -1,10 +1,10 @@
-//! The work that belongs to the states of the flow `node`.
+//! Maps the activities of the node flow to operations.
 use super::{Activity, Node};
 use crate::cluster::state::command::Command;
 use crate::cluster::sync::SyncStep;
 use crate::operation::{FlowInput, Operation, Release, StartAs, StopMode, WipePermission};
 
-/// The operation for a state with this activity.
+/// Returns the operation for a state with the given activity.
 pub fn operation(node: &Node, activity: Activity) -> Operation {
     let epoch = node.epoch;
     match activity {
@@ -51,7 +51,7 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             remote: node.remote.clone().unwrap_or_default(),
         }),
         Activity::RunStepDownFlow => Operation::Run(FlowInput::StepDown { epoch }),
-        // It leads already, on what was set aside for it.
+        // The node is already the primary, on the timeline that was reserved for it.
         Activity::LeaveStandby => Operation::Propose { command: forgets_remote(epoch) },
         Activity::RunRecoveryFlow => Operation::Run(FlowInput::Restart {
             start_as: StartAs::Primary { epoch },
@@ -99,7 +99,8 @@ fn promotion(node: &Node) -> FlowInput {
     }
 }
 
-/// It is a standby, and its own facts tell how far its WAL goes.
+/// Returns the command that releases the lease without a shutdown position. The node is a standby,
+/// and its facts report its WAL position.
 fn returns_lease(epoch: u64) -> Command {
     Command::Release {
         epoch,
@@ -126,7 +127,8 @@ fn sync_operation(node: &Node) -> Operation {
     }
 }
 
-/// The server writes already, whatever the configuration is by now.
+/// Returns the command that leaves standby cluster mode unconditionally. The server already accepts
+/// writes, whatever the current configuration is.
 fn forgets_remote(epoch: u64) -> Command {
     Command::LeaveStandby { epoch, timeline: Some(0), config_version: None }
 }
@@ -137,7 +139,7 @@ mod tests {
     use crate::cluster::state::FailoverRequest;
     use crate::operation::ReinitOptions;
 
-    /// The operator may have given another order since.
+    /// The operator may have made another request in the meantime.
     #[test]
     fn only_the_order_that_cannot_be_carried_out_is_dropped() {
         let request = FailoverRequest { leader: Some("a".into()), ..FailoverRequest::default() };
@@ -146,7 +148,7 @@ mod tests {
         assert_eq!(operation(&node, Activity::ClearFailover), Operation::Propose { command });
     }
 
-    /// A value in the place of its neighbour removes data, or promotes to a timeline that another has.
+    /// A swapped field could delete data, or promote to a timeline that another member uses.
     #[test]
     fn each_flow_begins_with_what_the_node_knows() {
         let known = Node { epoch: 4, reserved_timeline: 9, pre_promote: true, ..Node::default() };

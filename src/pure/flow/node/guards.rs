@@ -1,9 +1,9 @@
-//! The conditions of the edges of the flow `node`.
+//! The transition guards of the node flow.
 use super::{Guard, Node};
 use crate::node::assess::{Assessment, assess, may_be_rebuilt};
 use crate::node::situation::{LeaseStatus, Situation};
 
-/// True when this guard holds in this situation.
+/// Returns true if `guard` holds in the situation `s`.
 pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
     if let Some(assessment) = assessed_by(guard) {
         return assess(&node.own(), s) == assessment;
@@ -53,10 +53,10 @@ pub fn judge(node: &Node, guard: Guard, s: &Situation) -> bool {
             leads && s.hand_over.as_ref().is_some_and(|h| h.candidate.is_none())
         }
         Guard::SyncStepIsDue => leads && s.sync.step.is_some(),
-        // Judged from a report.
+        // These guards are evaluated from a report.
         Guard::HasDiverged | Guard::HasDivergedInPause | Guard::HasDivergedFromRemote => false,
         Guard::PromotionWasDeclined => false,
-        // Judged from the assessment, above.
+        // These guards are evaluated from the assessment above.
         Guard::IsUnmanagedAtStop | Guard::IsUnmanaged | Guard::IsFailedBootstrap => false,
         Guard::AttemptRuns | Guard::IsReplaceable | Guard::LeadsWithForeignData => false,
         Guard::HoldsForeignData | Guard::OnlyGuardIsLeft | Guard::CreatesHere => false,
@@ -73,21 +73,22 @@ fn lease_is_lost(node: &Node, s: &Situation) -> bool {
     match &s.lease {
         LeaseStatus::Mine { epoch, .. } => *epoch != node.epoch,
         LeaseStatus::Theirs { .. } => true,
-        // A daemon that has just come back has no answered cycle yet; its guard knows. In a pause one that is gone
-        // proves nothing.
+        // A daemon that has just restarted has no acknowledged renewal yet, so it relies on its
+        // guard. During a pause, a missing guard does not imply that the lease is lost.
         LeaseStatus::Nobody => !(s.local.guarded || s.policy.paused && s.local.armed.is_none()),
     }
 }
 
 fn is_timeline_behind(node: &Node, s: &Situation) -> bool {
-    // A leader that was rewound is on an older timeline than before.
+    // A leader that was rewound may be on an older timeline than before.
     let is_news = |now: Option<u32>, compared: u32| now.is_some_and(|now| now != compared);
     let is_behind = is_news(s.timeline_behind_since, node.timeline_behind_since)
         || is_news(s.timeline_diverged_from, node.timeline_diverged_from);
     is_behind && node.upstream.is_some()
 }
 
-/// The assessment that a row of `deciding` stands for; `None` for a guard that is judged alone.
+/// Returns the assessment that a transition of `deciding` corresponds to, or `None` for a guard
+/// that is evaluated independently.
 pub fn assessed_by(guard: Guard) -> Option<Assessment> {
     Some(match guard {
         Guard::IsUnmanagedAtStop => Assessment::UnmanagedAtStop,

@@ -1,4 +1,4 @@
-//! Where the node's machine goes.
+//! Tests the transitions of the node flow.
 use super::*;
 use crate::chart::Name;
 use crate::cluster::facts::DataDirectory;
@@ -20,12 +20,12 @@ pub(super) fn cluster(system_identifier: Option<&str>) -> KnownCluster {
     KnownCluster { system_identifier, ..KnownCluster::default() }
 }
 
-/// A server that runs.
+/// Returns a running server.
 pub(super) fn server(in_recovery: Option<bool>) -> LocalServer {
     LocalServer { postmaster_alive: true, in_recovery, ..LocalServer::default() }
 }
 
-/// A replica that follows b.
+/// Returns a replica that follows member b.
 fn following() -> Machine<Node> {
     let known = Node { upstream: Some(source("b")), ..Node::default() };
     let (_, step) = Machine::start(known);
@@ -43,8 +43,8 @@ fn situation_changed(leader: Option<&str>) -> Input<Node> {
     Input::Event(Event::SituationChanged(Box::new(situation)))
 }
 
-/// PostgreSQL ends by itself, sooner or later; commits that it acknowledges until then are on no
-/// disk.
+/// PostgreSQL eventually exits when its data directory is gone, but commits that it acknowledges
+/// until then are not stored on any disk.
 /// Spec: I-2.
 #[test]
 fn whoever_leads_on_nothing_resigns() {
@@ -84,7 +84,7 @@ fn a_pre_promote_that_says_no_costs_the_lease_and_not_the_standby() {
     }
 }
 
-/// Promise P1.
+/// Checks promise P1.
 #[test]
 fn no_work_of_a_leader_outlives_its_lease() {
     for place in [
@@ -105,7 +105,7 @@ fn no_work_of_a_leader_outlives_its_lease() {
     }
 }
 
-/// An armed guard would stop it at the end of the lease.
+/// An armed guard would stop the standby when the lease expires.
 /// Spec: HK-3.
 #[test]
 fn a_standby_that_was_not_promoted_needs_no_guard() {
@@ -130,7 +130,7 @@ fn while_nobody_knows_the_leader_the_old_source_is_kept() {
     );
 }
 
-/// Its position is final once it receives nothing any more, and not before. Promise P2.
+/// The standby's WAL position is final only after it has stopped receiving WAL (P2).
 #[test]
 fn a_standby_leaves_a_leader_that_may_be_suspended() {
     let sync = SyncStatus { ended_at: 30, ..SyncStatus::default() };
@@ -151,7 +151,7 @@ fn a_standby_leaves_a_leader_that_may_be_suspended() {
     assert_eq!(node.state(), State::Detaching, "the next one may be suspended as well");
 }
 
-/// Its daemon was started again, and the log does not show yet what it had known. Promise P2.
+/// The daemon has restarted and has not yet applied the Raft log as far as before (P2).
 #[test]
 fn a_leader_that_was_left_is_not_followed_again() {
     let node = Node { detached_at: 30, ..Node::default() };
@@ -167,7 +167,7 @@ fn a_leader_that_was_left_is_not_followed_again() {
     assert_eq!((follows(29), follows(31)), (false, true));
 }
 
-/// Compared once with each timeline of its leader, while it does not stream.
+/// A replica that is not streaming is compared once with each timeline of its leader.
 #[test]
 fn a_replica_that_is_left_behind_is_compared_again() {
     let mut node = following();
@@ -189,7 +189,7 @@ fn a_replica_that_is_left_behind_is_compared_again() {
     node.handle(Input::Done { visit, report });
     node.handle(left(Some(2)));
     assert_eq!(node.state(), State::Following);
-    // It was late, and has replayed more since than the leader ever had.
+    // The replica was lagging, and has since replayed WAL that the leader never had.
     let visit = node.handle(left_past(Some(2), Some(2))).expect("it moves").record.visit;
     assert_eq!(node.state(), State::Comparing);
     let report = Report::Diverged { yes: false, because: String::new() };
@@ -200,7 +200,8 @@ fn a_replica_that_is_left_behind_is_compared_again() {
     assert_eq!(node.state(), State::Comparing);
 }
 
-/// The daemon is to stop, beside a server that it has not started and that does not answer now.
+/// Returns the next state when the daemon is asked to stop while a server that it did not start is
+/// unresponsive.
 fn stops_beside_a_silent_server(place: &str, unmanaged: bool) -> State {
     let inspection = Inspection { unmanaged, postmaster_alive: true, ..Inspection::default() };
     let (_, step) = Machine::start(Node { inspection, ..Node::default() });
@@ -220,8 +221,8 @@ fn stops_beside_a_silent_server(place: &str, unmanaged: bool) -> State {
     node.state()
 }
 
-/// It was taken over long ago, and that it answers slowly just now does not make it foreign. Left
-/// running, it would be ended by the guard, and the lease would have to run out.
+/// The server was adopted long ago, and a slow response does not make it foreign. If it were left
+/// running, the guard would kill it and the lease would have to expire.
 #[test]
 fn an_adopted_server_is_stopped_with_the_daemon_though_it_does_not_answer() {
     for place in ["leading", "following", "adjusting_sync"] {
@@ -229,8 +230,8 @@ fn an_adopted_server_is_stopped_with_the_daemon_though_it_does_not_answer() {
     }
 }
 
-/// A server that is not known to be ours runs on; while it is inspected, the stop waits for the
-/// result.
+/// A server that is not known to be managed keeps running. During an inspection, the shutdown waits
+/// for the result.
 #[test]
 fn what_was_not_adopted_outlives_the_daemon() {
     for place in ["waiting_to_retry", "deciding", "blocked", "disarming"] {
@@ -244,7 +245,8 @@ fn what_was_not_adopted_outlives_the_daemon() {
     }
 }
 
-/// Its data has been a cluster's before, or a cluster is known by now: then two could write.
+/// If the data belonged to a cluster before, or a cluster exists by now, there could be two
+/// writers.
 /// Spec: A-1.
 #[test]
 fn a_running_primary_is_left_alone_until_there_is_a_cluster() {
@@ -270,8 +272,8 @@ fn a_running_primary_is_left_alone_until_there_is_a_cluster() {
     assert_eq!(decides(false, Some("771")), State::Demoting);
 }
 
-/// A build chooses its server's upstream for itself: the node's upstream from before says nothing
-/// of that server, and would leave it without one.
+/// A replica build chooses the upstream of the new server itself. The node's previous upstream does
+/// not describe that server and would leave it without an upstream.
 #[test]
 fn a_build_that_is_left_leaves_no_upstream_behind() {
     let building = CHART.states.iter().position(|state| state.name == "building").expect("a state");
@@ -282,7 +284,7 @@ fn a_build_that_is_left_leaves_no_upstream_behind() {
     }
 }
 
-/// A proposal may be on its way that names those whom PostgreSQL is about to wait for no longer.
+/// A proposal in flight may list standbys that PostgreSQL is about to stop waiting for.
 #[test]
 fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {
     let known = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
@@ -303,7 +305,7 @@ fn the_present_set_is_written_once_more_before_fewer_are_waited_for() {
     assert_eq!(node.sync_step, Some(SyncStep::Publish(Some(known))), "another one is on its way");
 }
 
-/// A proposal that is late must not name a standby for which PostgreSQL waits no longer. Promise P2.
+/// A late proposal must not list a standby for which PostgreSQL no longer waits (P2).
 #[test]
 fn a_synchronous_set_replaces_the_one_that_it_follows_from() {
     let sync_step = Some(SyncStep::Publish(None));
@@ -321,7 +323,8 @@ fn a_new_leader_forgets_whom_it_followed_and_ordered_copies() {
     assert_eq!((node.epoch, node.upstream, node.reinit), (4, None, None));
 }
 
-/// A machine of this flow in `state`, and what it does in a pause.
+/// Returns the next state of a node flow in `state` when it receives a situation in which the
+/// cluster is paused.
 fn paused(state: &str, known: Node, change: impl FnOnce(&mut Situation)) -> State {
     let (_, step) = Machine::start(known);
     let (mut node, _) = Machine::resume(Record { to: state.to_owned(), ..step.record });
@@ -374,7 +377,8 @@ fn work_that_is_under_way_goes_on_in_a_pause() {
     }
 }
 
-/// The next daemon would start nothing in the pause, and that of a leader would have given the lease back.
+/// The next daemon would not start PostgreSQL during the pause, and a leader's daemon would have
+/// released the lease.
 /// Spec: PA-12.
 #[test]
 fn a_daemon_ends_no_restart_halfway_in_a_pause() {
@@ -409,7 +413,8 @@ fn a_diverged_replica_is_rewound_only_after_the_pause() {
     assert_eq!((waits, resumed), (State::DivergenceUnknown, State::Comparing));
 }
 
-/// The leader did not answer, and this standby was promoted by hand meanwhile: left alone in a pause, and no longer.
+/// The leader did not respond, and this standby was promoted manually in the meantime. It is left
+/// alone only while the pause lasts.
 /// Spec: PA-46.
 #[test]
 fn a_standby_in_comparison_learns_of_a_pause_and_its_end() {
@@ -453,7 +458,7 @@ fn in_a_pause_a_standby_leader_follows_on_and_a_primary_writes_on() {
     assert_eq!(paused("leading", known(None), resumed), State::SteppingDown);
 }
 
-/// What a failed attempt leaves may be removed, an adopted cluster never. Promise P4.
+/// Data left by a failed creation attempt may be removed, but an adopted cluster never (P4).
 #[test]
 fn data_are_an_attempt_only_of_the_node_that_began_it_there() {
     let takes = |created_here, data: DataDirectory, creates| {
@@ -497,7 +502,7 @@ fn what_was_noted_counts_for_the_work_that_follows() {
     assert!(!node.stopped_here, "it runs");
 }
 
-/// A guard that is armed here was armed for this node's lease.
+/// A guard that is armed on this node was armed for this node's lease.
 #[test]
 fn the_lease_and_the_guard_tell_what_this_node_did() {
     let after = |action, epoch, bend: fn(&mut LocalServer)| {
@@ -515,7 +520,8 @@ fn the_lease_and_the_guard_tell_what_this_node_did() {
     assert!(stopped(|local| local.armed = Some(4)), "its guard has stopped the server");
 }
 
-/// The log does not say who led on the timeline that a cluster was created on or adopted with.
+/// The Raft log does not record which member was the leader on the timeline with which the cluster
+/// was created or adopted.
 #[test]
 fn a_node_remembers_the_timeline_on_which_it_led() {
     let led_on = |lease, in_recovery| {
@@ -532,7 +538,7 @@ fn a_node_remembers_the_timeline_on_which_it_led() {
     assert_eq!(led_on(LeaseStatus::Nobody, false), 2, "a person has started it");
 }
 
-/// Else a server that ends in a later pause would be started again.
+/// Otherwise a server that exits during a later pause would be restarted.
 #[test]
 fn what_this_node_stopped_is_forgotten_when_it_leads_again() {
     for place in ["recovering", "promoting"] {
@@ -545,7 +551,7 @@ fn what_this_node_stopped_is_forgotten_when_it_leads_again() {
     }
 }
 
-/// The operator's script cuts the last leader off: without it there could be two. Promise P1.
+/// The operator's script fences the previous leader. Without it there could be two primaries (P1).
 #[test]
 fn a_promotion_begins_with_what_its_situation_says() {
     let lease = LeaseStatus::Mine { epoch: 4, creates: false };

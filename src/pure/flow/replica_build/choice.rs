@@ -1,16 +1,16 @@
-//! The choice of a build: the servers that it copies from, and the methods that it tries.
+//! Chooses the sources and the methods of a replica build.
 use super::{BASEBACKUP, Event, ReplicaBuild};
 use crate::machine::Input;
 use crate::operation::{Method, Offer, OfferKind, ReinitOptions, Source};
 
 impl ReplicaBuild {
-    /// The next method that can be run in this round.
+    /// Returns the index of the next method that can run in this round.
     pub(super) fn next_method(&self) -> Option<usize> {
         usable(&self.methods, self.method + 1, &self.sources, self.leaderless)
     }
 
-    /// The methods of a round that begins while these are configured. What an operator has ordered stays as it was
-    /// ordered.
+    /// Returns the methods for a new round, given the currently `configured` ones. Methods that the
+    /// operator requested explicitly are kept unchanged.
     pub(super) fn in_force(&self, configured: &[Method]) -> Vec<Method> {
         let is_ordered = self.reinit.method.is_some() || self.reinit.keep_data.is_some();
         if configured.is_empty() || is_ordered {
@@ -19,8 +19,9 @@ impl ReplicaBuild {
         chosen(configured.to_vec(), &self.reinit)
     }
 
-    /// The sources among these that the build would copy from; one that failed goes behind all that did not, or
-    /// earlier: a method that is tried once in a round would else never get to the third.
+    /// Returns the acceptable sources among `offers`. A source that failed is ordered after those
+    /// that did not fail or failed earlier. Otherwise a method that is tried once per round would
+    /// never reach the third source.
     pub(super) fn acceptable(&self, offers: &[Offer], leaderless: bool) -> Vec<Source> {
         let wanted = |offer: &&Offer| match (&self.reinit.source, self.reinit.from_leader) {
             (Some(name), _) => offer.source.member == *name,
@@ -33,7 +34,8 @@ impl ReplicaBuild {
         sources
     }
 
-    /// The last round in which no copy could be made of this member, from 1; 0: there was none.
+    /// Returns the last round, counted from 1, in which copying from `member` failed, or 0 if it
+    /// never did.
     fn last_failure(&self, member: &str) -> u32 {
         let last = self.failures.iter().rev().find(|failure| failure.source == member);
         last.map_or(0, |failure| failure.attempt + 1)
@@ -67,7 +69,7 @@ impl ReplicaBuild {
     }
 }
 
-/// The first of these methods, from `from` on, that can be run with these sources.
+/// Returns the index of the first method at or after `from` that can run with these sources.
 pub fn usable(
     methods: &[Method],
     from: usize,
@@ -82,7 +84,8 @@ pub fn usable(
     (from..methods.len()).find(|at| can(&methods[*at]))
 }
 
-/// The methods in force: all that are configured, unless the operator ordered another one.
+/// Returns the effective methods: all configured methods, unless the operator requested a specific
+/// one.
 pub fn chosen(methods: Vec<Method>, reinit: &ReinitOptions) -> Vec<Method> {
     let basebackup = || Method { name: BASEBACKUP.into(), keep_data: false, no_leader: false };
     let mut methods = if methods.is_empty() { vec![basebackup()] } else { methods };
@@ -92,7 +95,7 @@ pub fn chosen(methods: Vec<Method>, reinit: &ReinitOptions) -> Vec<Method> {
         methods.clear();
     }
     if let Some(keep_data) = reinit.keep_data {
-        // pg_basebackup needs an empty directory: it would not keep what is to be kept.
+        // pg_basebackup needs an empty directory, so it cannot keep existing data.
         methods.retain(|method| !keep_data || method.name != BASEBACKUP);
         methods.iter_mut().for_each(|method| method.keep_data = keep_data);
     }

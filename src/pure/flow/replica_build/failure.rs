@@ -1,28 +1,28 @@
-//! A method that did not make a copy, as the operator sees it.
+//! Records the failures of replica creation methods for the operator.
 use serde::{Deserialize, Serialize};
 
 use super::ReplicaBuild;
 use crate::chart::Name;
 use crate::machine::Input;
 
-/// Failures that are remembered and shown.
+/// The maximum number of failures that are retained and shown.
 const FAILURES_MAX: usize = 10;
-/// Characters of a failed method's problem that are kept.
+/// The maximum number of characters retained from a method's error message.
 const PROBLEM_CHARS_MAX: usize = 600;
 
-/// Rounds in which a node tries in vain to begin a cluster, before another one has its turn.
+/// The number of failed rounds after which a node lets another member try to create the cluster.
 const ROUNDS_TO_CREATE: u32 = 5;
 
-/// A method that did not work.
+/// A failed attempt of one method.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The round, from 0.
+    /// The round, starting at 0.
     pub attempt: u32,
-    /// Name of the method.
+    /// The name of the method.
     pub method: String,
-    /// The source that was copied from; empty without one.
+    /// The source that was copied from, or empty if there was none.
     pub source: String,
-    /// Its error, cut to 600 characters.
+    /// The error message, truncated to 600 characters.
     pub problem: String,
 }
 
@@ -44,7 +44,8 @@ impl ReplicaBuild {
             Input::Start | Input::Event(_) | Input::Done { .. } => return,
         };
         if self.trial.starts > 0 {
-            // The same copy again: of its starts the last one is told, and the list has room for others.
+            // For repeated starts on the same copy, keep only the last failure, so that it does not
+            // displace other failures.
             self.failures.pop();
         }
         self.failures.push(Failure {
@@ -57,8 +58,8 @@ impl ReplicaBuild {
         self.failures.drain(..excess);
     }
 
-    /// True where another member is to begin the cluster. What the operator's method has kept here would be moved
-    /// away for it.
+    /// Returns true if another member should try to create the cluster. A node with a keep_data
+    /// method never gives up, because the data that the method kept would be moved aside.
     pub(super) fn leaves_to_others(&self) -> bool {
         let keeps_data = self.methods.iter().any(|method| method.keep_data);
         self.creates && !keeps_data && self.attempt + 1 >= ROUNDS_TO_CREATE
@@ -72,8 +73,8 @@ mod tests {
     use crate::machine::{Machine, Record};
     use crate::operation::{Method, ReinitOptions, WipePermission};
 
-    /// The other site refused the login of one node, which had the right to begin the standby cluster, and kept it for
-    /// ever. Promise P7.
+    /// Otherwise a node whose login the remote server refuses would keep the right to create the
+    /// standby cluster forever (P7).
     #[test]
     fn a_node_that_cannot_begin_a_cluster_leaves_that_to_another() {
         let after = |creates, attempt, keep_data| {

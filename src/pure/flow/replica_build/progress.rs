@@ -1,9 +1,10 @@
-//! A build as operators see it while it runs.
+//! Reports the progress of a running replica build to operators.
 use super::{Failure, ReplicaBuild, State};
 use crate::cluster::facts::BuildProgress;
 
 impl ReplicaBuild {
-    /// The build in this state, for operators; without bytes, which only the host counts.
+    /// Returns the progress of the build in `state`. Byte counts are omitted, because only the host
+    /// tracks them.
     pub fn progress(&self, state: State) -> Option<BuildProgress> {
         let phase = match state {
             State::Waiting | State::Leaderless => "waiting for a source",

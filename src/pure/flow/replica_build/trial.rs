@@ -1,7 +1,8 @@
-//! The starts of PostgreSQL on a copy that is there, as far as they fail.
+//! Tracks failed starts of PostgreSQL on a completed copy.
 //!
-//! A copy may have taken hours, and most of what keeps PostgreSQL from starting would meet the next one
-//! as well. So the copy stays unless it is to blame itself, and is replaced less and less often.
+//! A copy may have taken hours, and most causes of a failed start would affect the next copy as
+//! well. The copy is therefore kept unless it is the cause, and is replaced at increasing
+//! intervals.
 use serde::{Deserialize, Serialize};
 
 use super::ReplicaBuild;
@@ -9,25 +10,28 @@ use crate::cluster::Millis;
 use crate::machine::Input;
 use crate::operation::{Report, StartFault};
 
-/// Ends of PostgreSQL on one copy, not known to be the copy's fault, after which it is replaced: with
-/// the pauses between them ten minutes, as long as recovery waits for WAL that is missing.
+/// The number of PostgreSQL exits with an unclear cause after which a copy is replaced. With the
+/// backoff between them, this takes ten minutes, which is as long as recovery waits for missing
+/// WAL.
 const ENDS_MAX: u32 = 14;
-/// Useless copies that are replaced as soon as any other failure is made up for.
+/// The number of unusable copies that are replaced with the ordinary backoff.
 const CHEAP_COPIES: u32 = 3;
-/// Further ones of which each quadruples the pause: from a minute to four hours.
+/// The number of further unusable copies that each quadruple the backoff, from one minute up to
+/// four hours.
 const DEAR_COPIES_MAX: u32 = 4;
 
-/// Failed starts of PostgreSQL on the present copy.
+/// The failed starts of PostgreSQL on the current copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// All of them.
+    /// The total number of failed starts.
     pub starts: u32,
-    /// Those after which the copy may be to blame: PostgreSQL had begun to read it.
+    /// The number of failed starts that the copy may have caused, because PostgreSQL had started to
+    /// read it.
     pub ends: u32,
 }
 
 impl ReplicaBuild {
-    /// True when an examination found that another start on this copy is in vain.
+    /// Returns true if an examination showed that another start on this copy would be futile.
     pub(super) fn copy_is_useless(&self, input: &Input<Self>) -> bool {
         match found(input) {
             Some(StartFault::Copy) => true,
@@ -41,14 +45,15 @@ impl ReplicaBuild {
         self.trial.ends += u32::from(found(input) == Some(StartFault::Unclear));
     }
 
-    /// The pause before the next start on the same copy.
+    /// Returns the backoff before the next start on the same copy.
     pub(super) fn start_delay_ms(&self) -> Millis {
         self.retry_ms(self.trial.starts.saturating_sub(1))
     }
 
-    /// The pause before the next round. Whole copies that were of no use have cost their sources more
-    /// than anything else that fails. Of one round, which may have many sources, one counts: else a
-    /// fault of minutes would be followed by a pause of hours.
+    /// Returns the backoff before the next round. Complete but unusable copies increase it, because
+    /// they load their sources more than any other failure. At most one copy is counted per round,
+    /// although a round may try many sources. Otherwise a problem that lasts minutes could cause a
+    /// backoff of hours.
     pub(super) fn round_delay_ms(&self) -> Millis {
         let copies = self.useless_copies.min(self.attempt.saturating_add(1));
         let dear = copies.saturating_sub(CHEAP_COPIES).min(DEAR_COPIES_MAX);
@@ -76,13 +81,13 @@ mod tests {
         ReplicaBuild::new("n1", permission, Vec::new(), ReinitOptions::default())
     }
 
-    /// A build whose copy is there.
+    /// Returns a build whose copy is complete.
     fn starting() -> Machine<ReplicaBuild> {
         let record = Machine::start(build()).1.record;
         Machine::resume(Record { to: "starting".into(), ..record }).0
     }
 
-    /// PostgreSQL fails to start, and this is found.
+    /// Simulates a failed start that is attributed to `fault`, and returns the next state.
     fn fails(build: &mut Machine<ReplicaBuild>, fault: StartFault) -> State {
         let (visit, problem) = (build.visit(), "its port is in use".into());
         build.handle(Input::Failed { visit, problem });
@@ -98,7 +103,7 @@ mod tests {
         assert_eq!(build.state(), State::Starting, "on the same copy");
     }
 
-    /// It was thrown away and made again, for as long as the port was in use.
+    /// Otherwise the copy would be discarded and rebuilt for as long as the port is in use.
     #[test]
     fn a_copy_stays_while_something_else_is_in_the_way() {
         let (mut build, mut pauses) = (starting(), Vec::new());
@@ -133,7 +138,7 @@ mod tests {
         assert_eq!(build.knowledge().trial, Trial::default(), "the next copy is another one");
     }
 
-    /// It took hours, and would go after the first start that fails.
+    /// Otherwise a copy that took hours would be discarded after its first failed start.
     #[test]
     fn a_copy_from_the_next_source_or_method_has_all_its_starts() {
         for action in [Action::NextSource, Action::NextMethod] {
@@ -144,7 +149,7 @@ mod tests {
         }
     }
 
-    /// Each of them may load its source for hours.
+    /// Each copy may load its source for hours.
     #[test]
     fn copies_of_no_use_are_made_less_and_less_often() {
         let after = |attempt, useless_copies| {

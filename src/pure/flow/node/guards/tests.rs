@@ -1,4 +1,4 @@
-//! Each condition holds by its own change of the situation, and by no other.
+//! Tests that each guard holds after its specific change to the situation, and not otherwise.
 use super::*;
 use crate::chart::{Implementation, Name};
 use crate::cluster::facts::DataDirectory;
@@ -10,8 +10,8 @@ use crate::machine::Input;
 use crate::node::situation::{Demotion, HandOver, LocalServer};
 use crate::operation::{Remote, Report};
 
-/// Each row of `deciding` stands for one assessment, and each assessment that calls for work has
-/// one row: the order of the rows does not matter.
+/// Each transition of `deciding` corresponds to one assessment, and each assessment that requires
+/// an operation has one transition. The order of the transitions is therefore irrelevant.
 #[test]
 fn deciding_has_one_row_for_each_assessment() {
     let chart = &CHART;
@@ -35,7 +35,8 @@ fn only_an_end_as_diverged_calls_for_a_rejoin() {
     assert!(calls("diverged") && !calls("yielded"));
 }
 
-/// A primary that leads under epoch 4, and its situation.
+/// Evaluates `guard` for a primary that holds the lease of epoch 4, after the closure has modified
+/// the node and its situation.
 fn holds(guard: Guard, bend: impl FnOnce(&mut Node, &mut Situation)) -> bool {
     let mut node = Node { epoch: 4, upstream: Some(source("b")), ..Node::default() };
     let mut situation = Situation {
@@ -60,7 +61,7 @@ fn a_leader_without_a_change_does_nothing() {
 
 type Bend = fn(&mut Node, &mut Situation);
 
-/// Each guard holds by one change of that situation.
+/// A single change to the base situation makes each guard hold.
 #[test]
 fn each_guard_has_its_own_condition() {
     let cases: [(Guard, Bend); 25] = [
@@ -111,7 +112,7 @@ fn each_guard_has_its_own_condition() {
     }
 }
 
-/// The same changes where something else forbids it.
+/// Applies the same changes while another condition of the guard is not met.
 #[test]
 fn no_guard_holds_where_one_of_its_conditions_is_missing() {
     let cases: [(Guard, Bend); 21] = [
@@ -165,7 +166,7 @@ fn no_guard_holds_where_one_of_its_conditions_is_missing() {
     }
 }
 
-/// The same of those that ask whether the cluster is paused.
+/// Checks the same for the guards that depend on a pause.
 #[test]
 fn no_guard_of_a_pause_holds_where_one_of_its_conditions_is_missing() {
     let cases: [(Guard, Bend); 15] = [
@@ -213,7 +214,7 @@ fn a_switchover_is_due_only_with_a_member_to_take_over() {
     assert!(due(Guard::HandOverIsImpossible, None) && !due(Guard::HandOverIsImpossible, Some("b")));
 }
 
-/// A daemon that has just come back has no answered renewal yet; its guard knows.
+/// A daemon that has just restarted has no acknowledged renewal yet, so it relies on its guard.
 #[test]
 fn a_lease_is_lost_to_another_or_with_the_guard() {
     let lost = |lease: LeaseStatus, guarded, armed, paused| {
