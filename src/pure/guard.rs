@@ -1,31 +1,34 @@
-//! The page that daemon and guard share: the lease under which PostgreSQL may write, and its
-//! deadline.
+//! The contents of the memory page that the daemon shares with the guard: the lease under which
+//! PostgreSQL may accept writes, and its deadline.
 //!
-//! The one logic of it: the daemon and the guard process use it on shared memory, the simulator as
-//! a value.
+//! This is the only implementation of that logic. The daemon and the guard process apply it to
+//! shared memory, and the simulator to a plain value.
 use super::cluster::{Millis, NEVER};
 use super::problem::{Problem, problem};
 
-/// Deadlines have 42 bits (139 years of milliseconds), the epoch's lowest 22 bits stand above.
+/// A deadline uses the low 42 bits (139 years in milliseconds). The low 22 bits of the epoch are
+/// stored above it.
 const DEADLINE_BITS: u32 = 42;
 const DEADLINE_MASK: u64 = (1 << DEADLINE_BITS) - 1;
 const _: () = assert!(NEVER == DEADLINE_MASK);
 
-/// The lease under which PostgreSQL may write, and its deadline (the host's own clock, in ms), in
-/// one word, so that a deadline of one epoch never stands beside another epoch.
+/// The epoch of the lease under which PostgreSQL may accept writes, and its deadline in ms on the
+/// host's clock. Both are packed into one word, so that a deadline is never read together with the
+/// wrong epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Grant(u64);
 
 impl Grant {
-    /// Disarmed: PostgreSQL may not write, and is not stopped.
+    /// The disarmed state: PostgreSQL may not accept writes, and the guard does not stop it.
     pub const NONE: Grant = Grant(0);
 
-    /// Epochs are told apart by their lowest 22 bits: no cluster has four million in one life.
+    /// Packs an epoch and a deadline. Epochs are distinguished by their low 22 bits, because no
+    /// cluster goes through four million epochs in one run.
     pub fn new(epoch: u64, deadline: Millis) -> Grant {
         Grant(epoch << DEADLINE_BITS | deadline.clamp(1, DEADLINE_MASK))
     }
 
-    /// As it stands in the page.
+    /// Interprets a word read from the shared page.
     pub fn of_word(word: u64) -> Grant {
         Grant(word)
     }
@@ -46,26 +49,29 @@ impl Grant {
         self.is_armed() && self.0 >> DEADLINE_BITS == epoch << DEADLINE_BITS >> DEADLINE_BITS
     }
 
-    /// Armed with a deadline that can pass: not in a pause.
+    /// Returns true if the guard is armed with a deadline that can expire, which is not the case
+    /// during a pause.
     pub fn can_end(self) -> bool {
         self.is_armed() && self.deadline() != NEVER
     }
 
-    /// Armed, and its deadline has passed: PostgreSQL is to be stopped.
+    /// Returns true if the guard is armed and its deadline has passed, so that PostgreSQL must be
+    /// stopped.
     pub fn is_over(self, now: Millis) -> bool {
         self.is_armed() && now >= self.deadline()
     }
 
-    /// With this deadline, earlier or later than before: the ttl may have been lowered. `None`
-    /// where it is not armed for this epoch: then nothing changes.
+    /// Returns the grant with a new deadline, which may be earlier if the ttl was lowered. Returns
+    /// `None` if the guard is not armed for `epoch`.
     pub fn moved(self, epoch: u64, deadline: Millis) -> Option<Grant> {
         self.is_of(epoch).then(|| Grant::new(epoch, deadline))
     }
 
-    /// Armed for `epoch` until `deadline`; `armed_epoch` is the full epoch of what is armed now.
+    /// Returns a grant for `epoch` until `deadline`. `armed_epoch` is the full epoch of the current
+    /// grant.
     ///
     /// # Errors
-    /// The deadline has passed, or a later epoch is armed.
+    /// Returns an error if the deadline has passed or the guard is armed for a later epoch.
     pub fn armed_for(
         self,
         armed_epoch: u64,
@@ -83,14 +89,15 @@ impl Grant {
     }
 }
 
-/// True when a guard that is armed like this, for an epoch and until a deadline, lets `epoch` go on to
-/// write.
+/// Returns true if a guard that is `armed` with this epoch and deadline still allows writes under
+/// `epoch`.
 pub fn covers(armed: Option<(u64, Millis)>, epoch: u64, now: Millis) -> bool {
     armed.is_some_and(|(of, deadline)| of == epoch && deadline > now)
 }
 
-/// True while a promotion waits for its lease. A daemon that has just come back does not know it before the first
-/// answered renewal (`epoch` is 0), and the guard that it has found, armed like this, lets PostgreSQL go on.
+/// Returns true while a promotion should wait for its lease. A restarted daemon does not know its
+/// lease before the first acknowledged renewal (`epoch` is 0), while the existing `armed` guard
+/// still lets PostgreSQL run.
 pub fn awaits_lease(armed: Option<(u64, Millis)>, epoch: u64, now: Millis) -> bool {
     epoch == 0 && armed.is_some_and(|(_, deadline)| deadline > now)
 }

@@ -1,11 +1,12 @@
-//! The limits by which every TCP connection detects a peer that has lost power or rebooted.
+//! The TCP keepalive settings with which every connection detects a peer that has lost power or
+//! rebooted.
 //!
 //! Such a peer sends neither FIN nor RST, so with the kernel's defaults an idle connection lasts
-//! for more than two hours. The daemon applies these limits to its own sockets and passes them to
+//! for more than two hours. The daemon applies these settings to its sockets and passes them to
 //! libpq in every connection string for another host.
 //!
 //! Detection takes at most twice [`USER_TIMEOUT`]: data that is sent just before the last keepalive
-//! probe expires stops the probes and starts the timeout again.
+//! probe expires stops the probes and restarts the timeout.
 use std::time::Duration;
 
 /// Idle time before the first keepalive probe (`TCP_KEEPIDLE`).
