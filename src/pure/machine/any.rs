@@ -1,8 +1,8 @@
-//! A machine of any flow behind one face: inputs, effects and records without the flow's types.
+//! A type-erased interface to the machine of any flow, with untyped inputs, effects and records.
 //!
-//! The drivers of several flows (the actors, the simulator) hold machines of different types; the
-//! differences between the types end here. Invariant, as in [`super`]: effects come only out of a
-//! record that the journal took.
+//! The drivers (the actors and the simulator) hold machines of different types, and this module
+//! hides the differences. As in [`super`], effects are released only after the journal has accepted
+//! the record.
 use std::any::Any;
 use std::fmt;
 use std::io;
@@ -17,34 +17,34 @@ use crate::node::situation::Situation;
 use crate::operation::{Operation, Report};
 use crate::problem::Problem;
 
-/// The result of the work or the delay that a machine ordered under a visit.
+/// The result of an operation or a delay that a machine started during a visit.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// The work ended well.
+    /// The operation succeeded.
     Done {
-        /// The visit that ordered it.
+        /// The visit that started the operation.
         visit: u64,
-        /// Its result.
+        /// The operation's result.
         report: Report,
     },
-    /// The work failed.
+    /// The operation failed.
     Failed {
-        /// The visit that ordered it.
+        /// The visit that started the operation.
         visit: u64,
-        /// The reason, in words.
+        /// The reason for the failure.
         problem: Problem,
     },
-    /// A delay is over.
+    /// A delay has elapsed.
     Elapsed {
-        /// The visit that ordered it.
+        /// The visit that started the delay.
         visit: u64,
-        /// Index of the delay in the chart's table.
+        /// The index of the delay in the chart's table.
         delay: usize,
     },
 }
 
 impl Answer {
-    /// The answer of work that ended so.
+    /// Converts the result of an operation.
     pub fn of(visit: u64, result: Result<Report, Problem>) -> Answer {
         match result {
             Ok(report) => Answer::Done { visit, report },
@@ -52,7 +52,7 @@ impl Answer {
         }
     }
 
-    /// The visit that it answers to.
+    /// Returns the visit to which this result belongs.
     pub fn visit(&self) -> u64 {
         let (Answer::Done { visit, .. }
         | Answer::Failed { visit, .. }
@@ -61,59 +61,62 @@ impl Answer {
     }
 }
 
-/// An occurrence on the node that every running flow is informed of.
+/// An event on the node that is delivered to every running flow.
 #[derive(Clone, Copy, Debug)]
 pub enum Occurrence<'a> {
-    /// The situation, repeated in every cycle.
+    /// The situation, repeated on every HA loop iteration.
     Situation(&'a Situation),
-    /// The postmaster ended.
+    /// The postmaster exited.
     PostgresDied,
 }
 
-/// An effect without the flow's types; see [`Effect`].
+/// A type-erased [`Effect`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AnyEffect {
     /// See [`Effect::Cancel`].
     Cancel,
     /// See [`Effect::Begin`].
     Begin { visit: u64, operation: Box<Operation> },
-    /// See [`Effect::Wake`]; `delay` is an index of the chart's table, `after` is in ms.
+    /// See [`Effect::Wake`]. `delay` is an index into the chart's table, and `after` is in ms.
     Wake { visit: u64, delay: usize, after: Millis },
     /// See [`Effect::End`]; `state` is the name of the final state.
     End { state: &'static str },
 }
 
-/// A record on its way to the disk.
+/// A record to be appended to the journal.
 #[derive(Clone, Debug)]
 pub struct JournalEntry {
-    /// Id of the flow's chart.
+    /// The ID of the flow's chart.
     pub flow: &'static str,
-    /// Number of the record, counted from 1 for each machine.
+    /// The sequence number of the record, starting at 1 for each machine.
     pub seq: u64,
-    /// Number of the arrival, counted from 1 for each machine.
+    /// The visit number, starting at 1 for each machine.
     pub visit: u64,
-    /// Name of the state before; `None` in a machine's first record.
+    /// The name of the source state, or `None` in a machine's first record.
     pub from: Option<String>,
-    /// Name of the state after.
+    /// The name of the target state.
     pub to: String,
-    /// The cause, in a few words.
+    /// A short description of the cause.
     pub cause: String,
-    /// The record itself, with the input that led to it under `input`.
+    /// The record itself, with the input that caused it under the key `input`.
     pub value: Content,
 }
 
-/// A record as JSON, which is made when it is read: most of those on a simulated disk never are.
+/// A record that is serialized to JSON lazily, because most records on a simulated disk are never
+/// read.
 #[derive(Clone)]
 pub struct Content(Rc<dyn Fn() -> serde_json::Result<Value>>);
 
 impl Content {
-    /// The content that this makes, the same each time.
+    /// Creates content from a function, which must return the same value on every call.
     pub fn new(make: impl Fn() -> serde_json::Result<Value> + 'static) -> Content {
         Content(Rc::new(make))
     }
 
+    /// Serializes the record.
+    ///
     /// # Errors
-    /// The record is no plain data.
+    /// Returns an error if the record cannot be represented as JSON.
     pub fn read(&self) -> serde_json::Result<Value> {
         (self.0)()
     }
@@ -131,22 +134,22 @@ impl fmt::Debug for Content {
     }
 }
 
-/// The store for records of all flows.
+/// The store for the records of all flows.
 pub trait AnyJournal {
-    /// Returns only when the entry survives a power cut.
+    /// Appends an entry and returns only once it is durable.
     ///
     /// # Errors
-    /// It may not be durable: nothing that follows from it may be done.
+    /// Returns an error if the entry may not be durable. None of its effects may then be performed.
     fn append(&mut self, entry: JournalEntry) -> io::Result<()>;
 
-    /// False where nobody will walk the records again: then they come without their inputs, which a resumed
-    /// machine does not need.
+    /// Returns false if the records will never be replayed. They are then stored without their
+    /// inputs, which a resumed machine does not need.
     fn keeps_inputs(&self) -> bool {
         true
     }
 }
 
-/// One flow's view of a journal for all.
+/// Adapts the shared journal to the record type of one flow.
 struct Typed<'a>(&'a mut dyn AnyJournal);
 
 impl<F: FollowsSituation> Journal<F> for Typed<'_> {
@@ -165,7 +168,7 @@ impl<F: FollowsSituation> Journal<F> for Typed<'_> {
     }
 }
 
-/// The effects of a step whose record is written; `None` where nothing followed from the input.
+/// The effects of a persisted step, or `None` if the input caused no step.
 pub type Written = io::Result<Option<Vec<AnyEffect>>>;
 
 /// A machine of any flow.
@@ -175,25 +178,25 @@ pub trait AnyMachine {
     fn visit(&self) -> u64;
     fn is_working(&self) -> bool;
     fn is_ended(&self) -> bool;
-    /// It ended in a state that is a failure.
+    /// Returns true if the flow ended in a failure state.
     fn has_failed(&self) -> bool;
     /// See [`Machine::waiting_for`].
     fn waiting_for(&self) -> String;
-    /// The flow's knowledge as JSON, for operators.
+    /// Returns the flow's knowledge as JSON, for operators.
     fn knowledge(&self) -> Value;
-    /// The machine itself, for callers that know the flow's type.
+    /// Returns the machine for downcasting by callers that know the flow's type.
     fn as_any(&self) -> &dyn Any;
     /// See [`super::Flow::problem`].
     fn problem(&self) -> Option<&str>;
-    /// Takes the result of its own work or delay.
+    /// Handles the result of the machine's operation or delay.
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Written;
-    /// Takes an occurrence; a flow makes one event of it, or none.
+    /// Handles an occurrence, which the flow converts to at most one event.
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     fn occurred(&mut self, what: Occurrence<'_>, journal: &mut dyn AnyJournal) -> Written;
 }
 
@@ -278,10 +281,10 @@ fn untyped<F: FollowsSituation>(effects: Vec<Effect<F>>) -> Vec<AnyEffect> {
     effects.into_iter().map(one).collect()
 }
 
-/// A new machine with this knowledge, its first record written.
+/// Starts a machine with the given knowledge and writes its first record.
 ///
 /// # Errors
-/// The journal's.
+/// Returns an error if the journal cannot be written.
 pub fn start<F: FollowsSituation>(
     knowledge: F,
     journal: &mut dyn AnyJournal,
@@ -291,7 +294,8 @@ pub fn start<F: FollowsSituation>(
     Ok((Box::new(machine), effects))
 }
 
-/// The machine that a record describes; `None` where today's flow and chart do not know its state.
+/// Resumes the machine that a record describes. Returns `None` if the current flow and chart do not
+/// recognize the record or its state.
 pub fn resume<F: FollowsSituation>(record: Value) -> Option<(Box<dyn AnyMachine>, Vec<AnyEffect>)> {
     let record: Record<F> = serde_json::from_value(record).ok()?;
     record.state()?;

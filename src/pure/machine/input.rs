@@ -1,4 +1,4 @@
-//! The inputs of a flow: events from outside, and the answers to the work of its states.
+//! The inputs of a flow: external events, and the results of its operations and delays.
 use serde::{Deserialize, Serialize};
 
 use super::{Activity, Delay, Flow};
@@ -6,27 +6,30 @@ use crate::chart::{Name, Trigger};
 use crate::operation::Report;
 use crate::problem::Problem;
 
-/// The most of a problem's text that goes into a record's cause; the host keeps the rest.
+/// The maximum number of characters of an error message in a record's cause. The host keeps the
+/// full text.
 const CAUSE_CHARS_MAX: usize = 500;
 
-/// Every input of a flow; journals keep it beside the record that it led to.
+/// An input of a flow. The journal stores it with the record that it caused.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "F: Flow")]
 pub enum Input<F: Flow> {
-    /// The beginning; seen only by the guards and actions of a chart that starts by deciding.
+    /// The start of the flow. It is visible only to the guards and actions of a chart whose initial
+    /// state is a decision.
     Start,
-    /// An event from outside.
+    /// An external event.
     Event(F::Event),
-    /// The operation begun under this visit ended well.
+    /// The operation started in this visit succeeded.
     Done { visit: u64, report: Report },
-    /// The operation begun under this visit failed, with a reason in words.
+    /// The operation started in this visit failed for the given reason.
     Failed { visit: u64, problem: Problem },
-    /// The delay that began under this visit is over.
+    /// The delay started in this visit has elapsed.
     Elapsed { visit: u64, delay: Delay<F> },
 }
 
 impl<F: Flow> Input<F> {
-    /// The cause in a few words: `leader_lost`, `done run_method`, `after copy_timeout`.
+    /// Returns a short description of the cause, such as `leader_lost`, `done run_method` or `after
+    /// copy_timeout`.
     pub(super) fn cause(&self, activity: Option<Activity<F>>) -> String {
         let work = activity.map_or("", Name::text);
         match self {
@@ -40,7 +43,7 @@ impl<F: Flow> Input<F> {
         }
     }
 
-    /// The visit an answer belongs to; events belong to none.
+    /// Returns the visit to which a result belongs, or `None` for an event.
     pub(super) fn visit(&self) -> Option<u64> {
         match self {
             Input::Start | Input::Event(_) => None,
@@ -50,7 +53,7 @@ impl<F: Flow> Input<F> {
         }
     }
 
-    /// The same answer, to this visit.
+    /// Returns the same result, assigned to the visit `to`.
     pub(crate) fn answering(self, to: u64) -> Input<F> {
         match self {
             Input::Done { report, .. } => Input::Done { visit: to, report },
@@ -60,7 +63,7 @@ impl<F: Flow> Input<F> {
         }
     }
 
-    /// The trigger in the chart's table; `None` for the beginning, which no edge is for.
+    /// Returns the trigger in the chart's table, or `None` for the start, which has no transition.
     pub(super) fn trigger(&self) -> Option<Trigger> {
         match self {
             Input::Start => None,
@@ -72,7 +75,8 @@ impl<F: Flow> Input<F> {
     }
 }
 
-/// At most about `chars_max`: the head has the attempt, the end its outcome.
+/// Shortens `text` to about `chars_max` characters. It keeps the beginning, which names the
+/// attempt, and the end, which has the outcome.
 fn shortened(text: &str, chars_max: usize) -> String {
     let chars: Vec<char> = text.chars().collect();
     if chars.len() <= chars_max {

@@ -1,13 +1,14 @@
-//! Chart, state and knowledge: an input goes in, a record to write and effects to carry out come
-//! out.
+//! The state machine that runs a flow. It consists of a chart, a state and knowledge, and turns
+//! each input into a journal record and a list of effects.
 //!
-//! The contract between every flow and its drivers (the actor in production, the simulator in
-//! tests): edges decide, states work. A [`Step`]'s effects are private; [`Step::persist`] is the
-//! only way to them, so every effect was written down first.
+//! The contract between a flow and its drivers (an actor in production, the simulator in tests) is
+//! that transitions only update data and states run operations. The effects of a [`Step`] are
+//! private and can be obtained only through [`Step::persist`], so every effect is journaled first.
 //!
-//! Invariant: a report or a timer moves the machine only out of the visit that asked for it.
-//! `visit` counts arrivals, `seq` counts records: an edge without target changes knowledge, writes
-//! a record and leaves the state's work running. Absent on purpose: time, errors, logging.
+//! Invariant: a report or a timer affects the machine only during the visit that requested it.
+//! `visit` counts state entries and `seq` counts records. A transition without a target changes the
+//! knowledge and writes a record, but leaves the state's operation running. This module
+//! deliberately has no clock, error handling or logging.
 use std::borrow::Cow;
 use std::fmt::Debug;
 
@@ -33,12 +34,13 @@ pub use record::{Effect, Journal, Record, Step};
 pub type State<F> = <<F as Flow>::Names as Names>::State;
 /// The chart's name for an event of the flow.
 pub type EventName<F> = <<F as Flow>::Names as Names>::EventName;
-/// The chart's name for a state's work.
+/// The chart's name for the activity of a state.
 pub type Activity<F> = <<F as Flow>::Names as Names>::Activity;
-/// The chart's name for a time to wait.
+/// The chart's name for a delay.
 pub type Delay<F> = <<F as Flow>::Names as Names>::Delay;
 
-/// A flow: the value of its knowledge, and the meaning of its chart's names to it.
+/// A flow. The implementing type is the flow's knowledge, and its methods define the meaning of the
+/// chart's names.
 pub trait Flow:
     Implementation<Self::Names, Input<Self>>
     + Serialize
@@ -51,29 +53,31 @@ pub trait Flow:
 {
     /// The generated vocabulary of the flow's chart.
     type Names: Names;
-    /// The events that reach it, with their data.
+    /// The events that the flow receives, with their data.
     type Event: Clone + Debug + Send + Serialize + DeserializeOwned + 'static;
-    /// The chart's id: also the file's name, the journal's tree and the log's field.
+    /// The chart's ID, which is also used as the file name, the journal tree and the log field.
     const ID: &'static str;
 
-    /// The chart's name for this event.
+    /// Returns the chart's name for this event.
     fn name(event: &Self::Event) -> EventName<Self>;
 
-    /// The operation for this activity, given the knowledge on arrival.
+    /// Returns the operation for this activity, given the knowledge on entering the state.
     fn operation(&self, activity: Activity<Self>) -> Operation;
 
-    /// The length of this delay in milliseconds, given the knowledge on arrival.
+    /// Returns the length of this delay in milliseconds, given the knowledge on entering the state.
     fn delay(&self, delay: Delay<Self>) -> Millis;
 
-    /// The reason of its failure, where the flow knows that better than its last record's cause.
+    /// Returns the reason for the flow's failure, if the flow has a better one than the cause in
+    /// its last record.
     fn problem(&self) -> Option<&str> {
         None
     }
 }
 
-/// A flow that may take events from the node around it.
+/// A flow that can receive events from its node.
 pub trait FollowsSituation: Flow {
-    /// The flow's event for this occurrence; `None` for flows that only their own work moves.
+    /// Returns the flow's event for this occurrence. The default is `None`, for flows that are
+    /// advanced only by their operations.
     fn event_of(&self, _what: Occurrence<'_>) -> Option<Self::Event> {
         None
     }
@@ -89,7 +93,8 @@ pub struct Machine<F: Flow> {
 }
 
 impl<F: Flow> Machine<F> {
-    /// A new machine in its chart's initial state, with its first record: it exists from then on.
+    /// Creates a machine in the chart's initial state, and returns it with the step that persists
+    /// its first record.
     pub fn start(knowledge: F) -> (Machine<F>, Step<F>) {
         let mut machine = Machine::initial(knowledge);
         (machine.visit, machine.seq) = (1, 1);
@@ -98,11 +103,13 @@ impl<F: Flow> Machine<F> {
         (machine, Step { record, input: Input::Start, effects })
     }
 
-    /// The machine in the state of its last record, or in the initial state when the chart no
-    /// longer has that one; its work is begun again. The visit is a new one: reports that the old
-    /// life ordered are dropped. `seq` goes on from the record's. Nothing is written: two resumes
-    /// from one record have the same visit, so a host lets no report outlive the process (or the
-    /// life) that began the operation.
+    /// Resumes a machine in the state of its last record, or in the initial state if the chart no
+    /// longer has that state, and restarts the state's operation.
+    ///
+    /// The machine starts a new visit, so reports requested by the previous run are dropped. `seq`
+    /// continues from the record. Nothing is written, so two resumes from the same record use the
+    /// same visit. A host must therefore not let a report outlive the process or incarnation that
+    /// started the operation.
     pub fn resume(record: Record<F>) -> (Machine<F>, Vec<Effect<F>>) {
         let state = record.state();
         let mut machine = match state {
@@ -122,53 +129,54 @@ impl<F: Flow> Machine<F> {
         Machine { state: State::<F>::at(walk.state), visit: 0, seq: 0, knowledge }
     }
 
-    /// The present state.
+    /// Returns the current state.
     pub fn state(&self) -> State<F> {
         self.state
     }
 
-    /// The flow's present knowledge.
+    /// Returns the flow's current knowledge.
     pub fn knowledge(&self) -> &F {
         &self.knowledge
     }
 
-    /// The number of arrivals so far; work runs and answers under this number.
+    /// Returns the number of state entries so far. Operations are started and report their results
+    /// under this number.
     pub fn visit(&self) -> u64 {
         self.visit
     }
 
-    /// The number of the last record.
+    /// Returns the sequence number of the last record.
     pub fn seq(&self) -> u64 {
         self.seq
     }
 
-    /// The work of the present state; `None`: it rests.
+    /// Returns the activity of the current state, or `None` if the state is idle.
     pub fn activity(&self) -> Option<Activity<F>> {
         self.row().activity.map(Activity::<F>::at)
     }
 
-    /// True when the present state works.
+    /// Returns true if the current state has an activity.
     pub fn is_working(&self) -> bool {
         self.activity().is_some()
     }
 
-    /// True when the flow has ended.
+    /// Returns true if the flow has reached a final state.
     pub fn is_ended(&self) -> bool {
         self.row().is_final
     }
 
-    /// True for the present state, and for each state around it.
+    /// Returns true if `state` is the current state or one of its ancestors.
     pub fn is_in(&self, state: State<F>) -> bool {
         F::Names::CHART.ancestry(self.state.index()).any(|at| at == state.index())
     }
 
-    /// The description of the present state, in the chart's words.
+    /// Returns the chart's description of the current state.
     pub fn description(&self) -> &'static str {
         &self.row().description
     }
 
-    /// The running work, or else the events and delays that could move the machine; empty at the
-    /// end.
+    /// Returns the running activity, or else the events and delays that could cause a transition.
+    /// The result is empty in a final state.
     pub fn waiting_for(&self) -> String {
         if let Some(activity) = self.activity() {
             return activity.text().to_owned();
@@ -181,10 +189,11 @@ impl<F: Flow> Machine<F> {
         events.chain(delays).collect::<Vec<_>>().join(", ")
     }
 
-    /// Takes an input.
+    /// Handles an input.
     ///
-    /// `None`: an answer to an earlier visit, an input that no edge of the present state takes, or
-    /// an edge without target that changes no knowledge. Then there is nothing to write or to do.
+    /// Returns `None` if there is nothing to write or do: the input is a result for an earlier
+    /// visit, no transition of the current state matches it, or it matches a transition without a
+    /// target that leaves the knowledge unchanged.
     pub fn handle(&mut self, input: Input<F>) -> Option<Step<F>> {
         if input.visit().is_some_and(|visit| visit != self.visit) {
             return None;
@@ -196,7 +205,8 @@ impl<F: Flow> Machine<F> {
             Cow::Owned(knowledge) => Some(knowledge).filter(|new| *new != self.knowledge),
             Cow::Borrowed(_) => None,
         };
-        // Levels are repeated every cycle; most repeat what is known, and are not written down.
+        // Level-triggered events are repeated on every HA loop iteration. Most contain nothing new
+        // and are not journaled.
         if !walk.arrived && changed.is_none() {
             return None;
         }
@@ -210,7 +220,8 @@ impl<F: Flow> Machine<F> {
         Some(Step { record, input, effects })
     }
 
-    /// The guards that this input meets, in order, and their answers; nothing is changed.
+    /// Returns the guards that this input would evaluate, in order, with their results. The machine
+    /// is not changed.
     pub fn explain(&self, input: &Input<F>) -> Vec<(&'static str, bool)> {
         let Some(trigger) = input.trigger() else { return vec![] };
         let mind = Bound { knowledge: Cow::Borrowed(&self.knowledge), input };
@@ -229,7 +240,7 @@ impl<F: Flow> Machine<F> {
         effects
     }
 
-    /// The effects of arriving in the present state.
+    /// Returns the effects of entering the current state.
     fn arrival(&self) -> Vec<Effect<F>> {
         let visit = self.visit;
         if self.is_ended() {
@@ -259,9 +270,9 @@ impl<F: Flow> Machine<F> {
     }
 }
 
-/// Translates the walker's indices into the names that a flow answers by.
+/// Translates the chart interpreter's indices into the names that a flow implements.
 struct Bound<'a, F: Flow> {
-    /// Copied by the first action, and by no guard.
+    /// The knowledge, cloned by the first action. Guards never clone it.
     knowledge: Cow<'a, F>,
     input: &'a Input<F>,
 }
@@ -276,7 +287,7 @@ impl<F: Flow> Interpreter for Bound<'_, F> {
     }
 }
 
-/// Records the guards that the walker asks, with their answers.
+/// Records the guards that the chart interpreter evaluates, with their results.
 struct Recorder<'a, F: Flow> {
     mind: Bound<'a, F>,
     answers: Vec<(usize, bool)>,

@@ -1,17 +1,18 @@
-//! The flows of one node: the node's own at the bottom, above it the child that its state runs, and
-//! so on. Every rule among them stands here, and their drivers (one actor for each in the
-//! daemon, the simulator) only carry out what a [`Frame`] orders.
+//! The stack of flows on one node: the node flow at the bottom, above it the child flow that its
+//! state runs, and so on. All supervision rules are defined here. The drivers (one actor per flow
+//! in the daemon, or the simulator) only execute the orders of a [`Frame`].
 //!
-//! 1. A record is written before its orders are given out ([`any`]).
-//! 2. A child belongs to one arrival of one run of its parent: [`Run::child`]. It goes on from its
-//!    last record only where that names the very run, and only if its parent was itself resumed and
-//!    has not moved since; everywhere else it begins anew.
-//! 3. A child whose result was not taken when it ended gives it again when it is resumed: what it
-//!    did is not done twice. The node's own flow begins anew once it has begun to stop: the next daemon
-//!    was not told to.
-//! 4. A result counts in the visit that ordered it and in no other.
-//! 5. A frame that leaves its state ends the work, the delays and the child of that state.
-//! 6. An occurrence is given to the parent first, and then to the child that it has by then.
+//! 1. A record is written before its orders are released ([`any`]).
+//! 2. A child belongs to one state entry of one run of its parent: [`Run::child`]. It resumes from
+//!    its last record only if that record names the same run, and only if the parent was itself
+//!    resumed and has made no transition since. In all other cases it starts from the beginning.
+//! 3. A child whose result was not consumed when it ended returns the result again when it is
+//!    resumed, so its operations are not repeated. The node flow starts from the beginning if it
+//!    had started to shut down, because the next daemon was not asked to stop.
+//! 4. A result applies only to the visit that requested it.
+//! 5. A frame that leaves its state cancels the operation, the delays and the child of that state.
+//! 6. An occurrence is delivered to the parent first, and then to the child that the parent has at
+//!    that point.
 use std::io;
 
 use serde::{Deserialize, Serialize};
@@ -26,25 +27,28 @@ use crate::flow::any::Local;
 use crate::operation::{FlowInput, Operation, Report};
 use crate::problem::{Problem, problem};
 
-/// The run of a machine that a record belongs to.
+/// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Given when the machine began, kept as long as it lives; never the same twice on one node.
+    /// The ID assigned when the machine started. It never changes and is unique on the node.
     id: String,
-    /// The visit of its last arrival; a resumed machine counts on, this stays.
+    /// The visit of the last state entry. Resuming a machine increments its visit but does not
+    /// change this value.
     arrived: u64,
-    /// The arrival that it is a child of: see [`Run::child`]; empty for the node's own flow.
+    /// The parent's state entry that started this run (see [`Run::child`]), or empty for the node
+    /// flow.
     parent: String,
 }
 
 impl Run {
-    /// The name under which a child of this arrival runs.
+    /// Returns the parent identifier for a child started by the current state entry.
     fn child(&self) -> String {
         format!("{} {}", self.id, self.arrived)
     }
 }
 
-/// The parent of a child that is to be run, and whether an earlier life of the child may go on.
+/// The parent of a child flow that is about to run, and whether an earlier run of the child may be
+/// resumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChildOf {
     run: String,
@@ -52,45 +56,46 @@ pub struct ChildOf {
 }
 
 impl ChildOf {
-    /// True where an earlier life of the child may go on; else its last record need not be read.
+    /// Returns true if an earlier run of the child may be resumed. Otherwise its last record need
+    /// not be read.
     pub fn resumes(&self) -> bool {
         self.resumes
     }
 }
 
-/// The orders of a frame to its driver, to be carried out in sequence.
+/// An instruction from a frame to its driver. Orders are executed in sequence.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Order {
-    /// End the work, the delays and the child of the state that was left.
+    /// Cancels the operation, the delays and the child of the state that was left.
     Cancel,
-    /// Begin this work and give its result to [`Frame::answer`] under this visit.
+    /// Starts this operation. Its result must be passed to [`Frame::answer`] under this visit.
     Begin { visit: u64, operation: Operation },
-    /// Run the flow of this input as a child; its result is an answer under this visit.
+    /// Runs the flow for this input as a child. Its result is reported under this visit.
     RunFlow { visit: u64, input: FlowInput, child_of: ChildOf },
-    /// After so many milliseconds: [`Answer::Elapsed`].
+    /// Delivers [`Answer::Elapsed`] after this many milliseconds.
     Wake { visit: u64, delay: usize, after: Millis },
-    /// The flow ended: its parent gets this as an answer; after the node's own flow the daemon may
-    /// exit.
+    /// The flow has ended, and its parent receives this result. After the node flow has ended, the
+    /// daemon may exit.
     End(Result<Report, Problem>),
 }
 
-/// A transition that is written down, with the orders that follow from it.
+/// A persisted transition and the orders that result from it.
 #[derive(Clone, Debug)]
 pub struct Moved {
-    /// Name of the state before it.
+    /// The name of the source state.
     pub from: &'static str,
-    /// Name of the state after it.
+    /// The name of the target state.
     pub to: &'static str,
-    /// Its cause, in a few words.
+    /// A short description of the cause.
     pub cause: String,
-    /// The orders, to be carried out in sequence.
+    /// The orders, to be executed in sequence.
     pub orders: Vec<Order>,
 }
 
-/// `None`: nothing followed from the input.
+/// The result of handling an input. `None` means that the input caused no transition.
 pub type Outcome = io::Result<Option<Moved>>;
 
-/// One running flow: its machine, and the run that this is.
+/// A running flow: its machine and the identity of its run.
 pub struct Frame {
     machine: Box<dyn AnyMachine>,
     run: Run,
@@ -100,7 +105,7 @@ pub struct Frame {
     cause: String,
 }
 
-/// The driver's journal, to which a frame adds the run that the record belongs to.
+/// Wraps the driver's journal and adds the run to each record.
 struct Owned<'a> {
     run: &'a mut Run,
     visit: &'a mut u64,
@@ -129,10 +134,10 @@ impl AnyJournal for Owned<'_> {
 }
 
 impl Frame {
-    /// The node's own flow: goes on from its last record, if there is one to go on from.
+    /// Creates the frame of the node flow, resuming from its last record if possible.
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     pub fn node(
         last: Option<Value>,
         id: String,
@@ -145,11 +150,11 @@ impl Frame {
         }
     }
 
-    /// A child: goes on from the last record of its flow if rule 2 lets it, or else begins with
-    /// this input under the fresh `id`.
+    /// Creates the frame of a child flow. It resumes from the flow's last record if rule 2 allows
+    /// it, and otherwise starts from the input under the new `id`.
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     pub fn child(
         (input, child_of): (FlowInput, ChildOf),
         last: Option<Value>,
@@ -188,28 +193,28 @@ impl Frame {
         Some((frame, orders))
     }
 
-    /// The machine, to be shown.
+    /// Returns the machine, for inspection.
     pub fn machine(&self) -> &dyn AnyMachine {
         self.machine.as_ref()
     }
 
-    /// It goes on from an earlier life and has not moved since.
+    /// Returns true if the frame was resumed from an earlier run and has made no transition since.
     pub fn is_resumed(&self) -> bool {
         self.resumed
     }
 
-    /// Takes the result of work, of a child or of a delay.
+    /// Handles the result of an operation, a child or a delay.
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     pub fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Outcome {
         self.step(journal, |machine, journal| machine.answer(answer, journal))
     }
 
-    /// Takes an occurrence on the node. The driver gives it to the child afterwards (rule 6).
+    /// Handles an occurrence on the node. The driver delivers it to the child afterward (rule 6).
     ///
     /// # Errors
-    /// The journal's.
+    /// Returns an error if the journal cannot be written.
     pub fn occurred(&mut self, what: Occurrence<'_>, journal: &mut dyn AnyJournal) -> Outcome {
         self.step(journal, |machine, journal| machine.occurred(what, journal))
     }
@@ -247,7 +252,7 @@ impl Frame {
         Order::RunFlow { visit, input, child_of }
     }
 
-    /// The result that the parent gets at the end.
+    /// Returns the result that the parent receives when the flow ends.
     fn result(&self, state: &str) -> Result<Report, Problem> {
         let flow = self.machine.flow();
         if self.machine.has_failed() {

@@ -1,4 +1,4 @@
-//! The cause of a record stays short.
+//! Tests that the cause of a record stays short.
 use super::shortened;
 
 #[test]

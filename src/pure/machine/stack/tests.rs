@@ -1,10 +1,10 @@
-//! The rules among flows, one by one.
+//! Tests each supervision rule.
 use super::*;
 use crate::flow::demote::Demote;
 use crate::machine::{Flow, Machine};
 use crate::operation::StopMode;
 
-/// Keeps the last record; may refuse.
+/// A journal that keeps the last record and can be made to fail.
 #[derive(Default)]
 struct Memory {
     last: Option<Value>,
@@ -21,7 +21,7 @@ impl AnyJournal for Memory {
     }
 }
 
-/// A journal whose records are never walked again.
+/// A journal whose records are never replayed.
 struct Forgetful(Memory);
 
 impl AnyJournal for Forgetful {
@@ -49,7 +49,7 @@ fn stopped(visit: u64) -> Answer {
     Answer::Done { visit, report: Report::Done }
 }
 
-/// A child of `parent 4` that has moved once.
+/// Returns the journal and state of a child of `parent 4` after one transition.
 fn moved() -> (Memory, &'static str) {
     let mut journal = Memory::default();
     let (mut frame, orders) = child(child_of("parent 4", false), None, &mut journal);
@@ -77,7 +77,7 @@ fn child_of_another_arrival_begins_anew() {
     assert_eq!(frame.machine().state(), "stopping");
 }
 
-/// The parent moved in this life: its child runs for the first time.
+/// The parent made a transition in this daemon run, so its child is running for the first time.
 #[test]
 fn child_of_a_parent_that_moved_begins_anew() {
     let (mut journal, _) = moved();
@@ -86,7 +86,7 @@ fn child_of_a_parent_that_moved_begins_anew() {
     assert!(!frame.is_resumed());
 }
 
-/// The daemon died after the child's last record and before its parent's next.
+/// The daemon died after the child's last record and before the parent's next record.
 #[test]
 fn ended_child_gives_its_result_again() {
     let mut journal = Memory::default();
@@ -119,7 +119,8 @@ fn nothing_is_ordered_that_the_journal_refuses() {
     assert!(frame.answer(stopped(1), &mut journal).is_err());
 }
 
-/// The arrival counts on through edges without a target and through resumes: a child stays its own.
+/// The recorded state entry survives resumes and transitions without a target, so a child stays
+/// attached to its parent.
 #[test]
 fn resumed_parent_names_the_arrival_of_its_record() {
     let run = Run { id: String::from("a"), arrived: 3, parent: String::new() };
@@ -130,7 +131,7 @@ fn resumed_parent_names_the_arrival_of_its_record() {
     assert_eq!((frame.machine().visit(), frame.run.child()), (2, String::from("a 3")));
 }
 
-/// A crash of the daemon is not the end of what it did: the child goes on where its parent does.
+/// After a daemon crash, the child resumes together with its parent.
 #[test]
 fn resumed_parent_lets_its_child_go_on() {
     let mut journal = Memory::default();
@@ -145,7 +146,8 @@ fn resumed_parent_lets_its_child_go_on() {
     assert_eq!(child, Some(child_of("a 1", true)));
 }
 
-/// A daemon that finished the stop of the one before it ended with code 0, and nothing started it again.
+/// Otherwise a daemon would complete its predecessor's shutdown and exit with code 0, and nothing
+/// would restart it.
 #[test]
 fn node_that_began_to_stop_begins_anew() {
     let mut journal = Memory::default();
@@ -167,7 +169,7 @@ fn record_has_its_input_where_the_journal_keeps_it() {
     assert!(has_input(&kept) && !has_input(&forgetful.0));
 }
 
-/// What a driver and an operator are shown of any flow.
+/// Checks what a driver and an operator can observe of any flow.
 #[test]
 fn machine_of_any_flow_shows_what_it_does() {
     let mut journal = Memory::default();
@@ -189,7 +191,8 @@ fn machine_of_any_flow_shows_what_it_does() {
     assert_eq!(frame.machine().problem(), Some("no room"));
 }
 
-/// An older version's states may have had other names: every initial state is safe to arrive in.
+/// An older version may have used other state names. Every initial state is safe to enter from any
+/// condition.
 #[test]
 fn record_of_another_version_is_not_gone_on_from() {
     let mut journal = Memory::default();
