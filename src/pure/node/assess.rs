@@ -1,63 +1,69 @@
-//! The node's standing in its cluster, as one value: the only place where that is judged.
+//! Classifies the node's condition in its cluster as a single [`Assessment`]. No other code makes
+//! this classification.
 //!
-//! The chart `node` decides in its state `deciding` what to do about it; each row there stands for
-//! one [`Assessment`], so that the order of the rows does not matter. The judgement goes from what
-//! must not be touched (foreign servers and data) over what this node leads to what it can become.
+//! The `deciding` state of the node chart chooses the response. Each of its transitions corresponds
+//! to one [`Assessment`], so their order is irrelevant. The classification first considers what
+//! must not be touched (foreign servers and data), then the node's role as leader, and finally what
+//! it can become as a member.
 //!
-//! Invariant: a server known to accept writes, without the lease and without a live guard, is never
-//! assessed as one that may go on, unless it is foreign: then it is left to the operator.
+//! Invariant: a server that is known to accept writes, without the lease and without a live guard,
+//! is never assessed as allowed to continue. The exception is a foreign server, which is left to
+//! the operator.
 use crate::cluster::facts::DataDirectory;
 use crate::node::situation::{Demotion, LeaseStatus, Situation};
 use crate::operation::{Inspection, Source};
 
-/// The node's own record and findings, without the situation.
+/// The node's local knowledge and inspection results, as opposed to the situation.
 #[derive(Clone, Copy, Debug)]
 pub struct Own<'a> {
     /// The result of the last inspection of the data directory and its server.
     pub inspection: &'a Inspection,
-    /// This node began to create the cluster in this data directory.
+    /// Whether this node started to create the cluster in this data directory.
     pub created_here: bool,
-    /// The upstream in use; `None` where none was set since the server was started.
+    /// The upstream in use, or `None` if none was set since the server was started.
     pub upstream: Option<&'a Source>,
-    /// A reinitialize was asked for earlier and is not done yet.
+    /// Whether a reinitialization was requested earlier and has not completed.
     pub reinit_kept: bool,
-    /// The lease under which this node leads, or led last; 0: it never led.
+    /// The epoch of the lease under which this node is or was last the leader, or 0 if it never
+    /// was.
     pub epoch: u64,
-    /// This node itself stopped PostgreSQL, in a step that includes its start.
+    /// Whether this node stopped PostgreSQL in a step that also starts it again.
     pub stopped_here: bool,
 }
 
-/// The standing of a node in its cluster while no flow works on it.
+/// The condition of a node in its cluster while no flow is operating on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assessment {
-    /// The daemon is to stop, and the server here is not Surus's to stop.
+    /// The daemon is stopping, and Surus must not stop the local server.
     UnmanagedAtStop,
-    /// The server here was not started by Surus and may not be adopted.
+    /// The local server was not started by Surus and may not be adopted.
     Unmanaged,
-    /// A stopped creation of this node's own, while the cluster is another one.
+    /// Stopped data from this node's attempt to create a cluster, while a different cluster now
+    /// exists.
     FailedBootstrap,
-    /// A running server of this node's unfinished creation or copy.
+    /// A server is running on this node's incomplete cluster creation or base backup.
     RunningAttempt,
     /// Broken data that the operator asked to replace.
     Replaceable,
-    /// The lease is held, and the data here is another cluster's or broken.
+    /// This node holds the lease, and its data belongs to another cluster or is broken.
     LeaderWithForeignData,
-    /// The data here is another cluster's or broken.
+    /// The local data belongs to another cluster or is broken.
     ForeignData,
-    /// A guard armed for a lease that is over, with nothing here that can write.
+    /// A guard is armed for an expired lease, and no local server can accept writes.
     LeftOverGuard,
     /// The holder of the lease that was granted to create the cluster.
     Creator,
-    /// A writing leader whose cluster is to follow another one.
+    /// A leader that accepts writes, while its cluster is to become a standby cluster.
     LeaderToStepDown,
-    /// The leader of a standby cluster, with a copy that cannot write.
+    /// A standby leader whose data cannot accept writes.
     StandbyLeader,
-    /// The leader of a standby cluster, without a copy.
+    /// A standby leader without data.
     StandbyLeaderWithoutData,
     /// The leader of a primary cluster, accepting writes.
     LeaderWritable,
-    /// The same, and no guard is armed: somebody started the server in a pause. Or it runs as a primary
-    /// and does not answer: it may recover from a crash, or have no connection left for us.
+    /// The leader of a primary cluster without an armed guard, because the server was started
+    /// manually during a pause. This also covers a primary that does not respond, which may be in
+    /// crash recovery or have no free connection for Surus.
     LeaderUnguarded,
     /// The leader of a primary cluster, stopped as a primary.
     LeaderCrashed,
@@ -65,24 +71,26 @@ pub enum Assessment {
     LeaderToPromote,
     /// A primary without the lease and without a live guard.
     WritableWithoutLease,
-    /// A member for which the operator asked a new copy.
+    /// A member for which the operator requested a reinitialization.
     ReplicaToRebuild,
-    /// A member without a copy of the cluster that exists.
+    /// A member without data, while the cluster exists.
     WithoutCopy,
     /// A running standby of the cluster.
     RunningReplica,
-    /// A stopped copy, with an upstream to rejoin.
+    /// A stopped replica with an upstream to rejoin.
     StoppedReplica,
-    /// A standby started without an upstream that accepts no connections, with an upstream by now.
+    /// A standby that was started without an upstream and accepts no connections, while an upstream
+    /// is now available.
     WaitingReplica,
-    /// A stopped copy without an upstream.
+    /// A stopped replica without an upstream.
     StoppedWithoutUpstream,
-    /// A leader that somebody stopped in a pause, and the operator wants started.
+    /// A leader that was stopped manually during a pause and that the operator wants started.
     LeaderToStart,
-    /// The same, of a member that does not lead; or a server that runs here in no other way that is worked with, such
-    /// as a second primary that a person started, which the operator wants restarted.
+    /// A non-leader that was stopped during a pause and that the operator wants started. This also
+    /// covers a requested restart of a running server that fits no other case, such as a manually
+    /// started second primary.
     ReplicaToStart,
-    /// Nothing that calls for work.
+    /// No action is required.
     Settled,
 }
 
@@ -113,17 +121,17 @@ impl Own<'_> {
         }
     }
 
-    /// True for data begun here that is not the cluster's: another node has created that, or the
-    /// copy was given up.
+    /// Returns true for data created by this node that is not the cluster's data: another node
+    /// created the cluster, or the base backup was abandoned.
     fn is_an_attempt(&self, s: &Situation) -> bool {
         let failed_bootstrap = self.created_here && self.holds_foreign_data(s);
         let begun = failed_bootstrap || self.inspection.data == DataDirectory::Incomplete;
         begun && s.cluster.system_identifier.is_some() && !self.inspection.unmanaged
     }
 
-    /// It was running before the daemon, and is not to be adopted: a standby while no cluster
-    /// exists that it could belong to (its primary is somewhere, and may accept writes), or a
-    /// server that does not answer, of which nothing is known.
+    /// Returns true for a server that was running before the daemon and must not be adopted. This
+    /// is either an unresponsive server about which nothing is known, or a standby while no cluster
+    /// exists. The primary of such a standby is elsewhere and may accept writes.
     fn is_unmanaged(&self, s: &Situation) -> bool {
         let adoptable = match s.local.in_recovery {
             None => self.is_old_primary(s),
@@ -132,9 +140,9 @@ impl Own<'_> {
         self.inspection.unmanaged && !adoptable && s.local.postmaster_alive
     }
 
-    /// Until the running server is adopted, by an entry of the log or by this node's leading with
-    /// it. A running cluster is taken over one daemon after the other: its primary goes on
-    /// meanwhile.
+    /// Returns true until the running server is adopted, either by a Raft log entry or by this node
+    /// becoming its leader. A running cluster is migrated one daemon at a time, and its primary
+    /// keeps running in the meantime.
     fn waits_to_be_adopted(&self, s: &Situation) -> bool {
         let adopted =
             s.cluster.system_identifier.is_some() || matches!(s.lease, LeaseStatus::Mine { .. });
@@ -142,25 +150,28 @@ impl Own<'_> {
         unknown && s.local.postmaster_alive && !adopted
     }
 
-    /// Not Surus's to stop.
+    /// Returns true if Surus must not stop the server.
     pub fn is_foreign(&self, s: &Situation) -> bool {
         let elsewhere = self.inspection.unmanaged && self.holds_foreign_data(s);
         self.waits_to_be_adopted(s) || self.is_unmanaged(s) || elsewhere
     }
 
-    /// It writes, or does not answer and was started as a primary, by its files.
+    /// Returns true if the server accepts writes, or does not respond and was started as a primary
+    /// according to its files.
     pub fn may_be_writable(&self, s: &Situation) -> bool {
         let primary = s.local.in_recovery.is_none() && self.inspection.running_as_primary;
         s.local.postmaster_alive && (s.local.in_recovery == Some(false) || primary)
     }
 
-    /// The server says whether it is a standby, or was there at the last look at its files.
+    /// Returns true if the server reports whether it is in recovery, or was already running at the
+    /// last inspection of its files.
     fn knows_what_runs(&self, s: &Situation) -> bool {
         s.local.in_recovery.is_some() || self.inspection.postmaster_alive
     }
 
-    /// A primary of this cluster by its files, while another member leads. Its clients may write though it tells Surus
-    /// nothing: it refuses our login, or was not started by Surus and listens elsewhere.
+    /// Returns true if the files show a primary of this cluster while another member is the leader,
+    /// and Surus cannot query the server. Clients may still be writing to it: it may refuse Surus's
+    /// login, or it was not started by Surus and listens elsewhere.
     fn is_old_primary(&self, s: &Situation) -> bool {
         let is_ours = self.has_copy() && !self.holds_foreign_data(s) && may_be_rebuilt(s);
         let serves = s.local.accepts_connections || self.inspection.unmanaged;
@@ -168,31 +179,36 @@ impl Own<'_> {
         is_ours && serves && is_silent && self.may_be_writable(s)
     }
 
-    /// A new copy was asked for, and another node's data is what counts.
+    /// Returns true if a reinitialization was requested and another node has the authoritative
+    /// data.
     pub fn rebuild_asked(&self, s: &Situation) -> bool {
         (s.requests.reinitialize || self.reinit_kept) && may_be_rebuilt(s)
     }
 
-    /// The data is broken and stopped, and the operator asked to replace it.
+    /// Returns true if the data is broken, the server is stopped, and the operator asked to replace
+    /// the data.
     pub fn replacement_asked(&self, s: &Situation) -> bool {
         !s.local.postmaster_alive && self.is_broken() && self.rebuild_asked(s)
     }
 
-    /// Armed for another lease than the one held here, if any, with nothing here that can write.
+    /// Returns true if the guard is armed for a lease that this node does not hold, and no local
+    /// server can accept writes.
     pub fn guard_is_left_over(&self, s: &Situation) -> bool {
         let left_over = s.local.armed.is_some() && s.local.armed != s.epoch() && !s.local.guarded;
         left_over && !self.may_be_writable(s)
     }
 }
 
-/// Another node leads a cluster that exists: its data is what counts.
+/// Returns true if the cluster exists and another node is its leader, so that the leader's data is
+/// authoritative.
 pub fn may_be_rebuilt(s: &Situation) -> bool {
     s.cluster.system_identifier.is_some()
         && matches!(s.lease, LeaseStatus::Theirs { leader: Some(_) })
 }
 
-/// The standing of this node. Meant for the time when no flow of the node works. In a pause whatever would be started,
-/// stopped, promoted, copied or moved by itself counts as settled.
+/// Returns the assessment of this node, for use while no flow is operating on it. During a pause,
+/// any condition that would cause an automatic start, stop, promotion, base backup or move is
+/// assessed as settled.
 pub fn assess(own: &Own, s: &Situation) -> Assessment {
     let exists = s.cluster.system_identifier.is_some();
     let may_be_paused = s.policy.is_returning && exists && !s.local.postmaster_alive;
@@ -202,7 +218,8 @@ pub fn assess(own: &Own, s: &Situation) -> Assessment {
 fn assess_paused(own: &Own, s: &Situation) -> Assessment {
     use Assessment::*;
     let found = assess_managed(own, s);
-    // The leader's server would start as a standby, which is not promoted in a pause: the order waits for its lease.
+    // The leader's server would start as a standby, which is not promoted during a pause. The
+    // restart request therefore waits for the lease.
     let is_ordered = s.requests.restart && !s.cluster.lease_is_awaited;
     let restarts = s.policy.paused && is_ordered && own.has_copy();
     if !s.local.postmaster_alive && restarts && !own.holds_foreign_data(s) {
@@ -210,18 +227,20 @@ fn assess_paused(own: &Own, s: &Situation) -> Assessment {
         return if as_leader { LeaderToStart } else { ReplicaToStart };
     }
     match found {
-        // An order, or nothing that is done to the server.
+        // These cases either follow an operator request or leave the server untouched.
         UnmanagedAtStop | Unmanaged | Replaceable | ForeignData | LeftOverGuard => found,
-        // It led, and runs on although the operator said that it is down: another one leads by that order.
+        // The former leader is still running although the operator declared it down, which made
+        // another member the leader.
         WritableWithoutLease if s.local.armed.is_some() => found,
         ReplicaToRebuild | LeaderWritable | LeaderUnguarded | RunningReplica => found,
         StandbyLeader if s.local.postmaster_alive => found,
-        // The operator has just chosen it.
+        // The operator has just chosen this node as the leader.
         LeaderToPromote if s.epoch() != Some(own.epoch) => found,
         LeaderCrashed | LeaderToPromote | StandbyLeader if own.stopped_here => found,
         StoppedReplica | StoppedWithoutUpstream if own.stopped_here => found,
         WritableWithoutLease | WaitingReplica if restarts => ReplicaToStart,
-        // A person may have started it as a primary since the last look, which recovers from a crash.
+        // Since the last inspection, the server may have been started manually as a primary and be
+        // in crash recovery.
         LeaderToPromote if restarts && own.knows_what_runs(s) => ReplicaToStart,
         _ => Settled,
     }
@@ -242,7 +261,7 @@ fn assess_managed(own: &Own, s: &Situation) -> Assessment {
     }
 }
 
-/// A server or data that is not the cluster's.
+/// Assesses a server or data that does not belong to the cluster.
 fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
     let runs = s.local.postmaster_alive;
     let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
@@ -259,11 +278,12 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
     })
 }
 
-/// The holder of the lease where the configuration names another cluster to follow.
+/// Assesses the lease holder when the configuration names another cluster to follow.
 ///
-/// Until a leader has stepped down in order, the log does not know how far this cluster was, and
-/// only members that hold what was acknowledged may lead. So a copy that comes to lead meanwhile,
-/// as after a crash, is a primary once more, and steps down then.
+/// Until a leader has stepped down cleanly, the Raft log does not record the cluster's final WAL
+/// position, and only members with all acknowledged commits may become leader. A member that
+/// becomes leader in the meantime, for example after a crash, therefore runs as a primary once more
+/// and then steps down.
 fn assess_standby_leader(own: &Own, s: &Situation) -> Assessment {
     if s.local.postmaster_alive && s.local.in_recovery == Some(false) {
         Assessment::LeaderToStepDown
@@ -280,7 +300,7 @@ fn assess_standby_leader(own: &Own, s: &Situation) -> Assessment {
     }
 }
 
-/// The holder of the lease of a primary cluster.
+/// Assesses the lease holder of a primary cluster.
 fn assess_leader(own: &Own, s: &Situation) -> Assessment {
     match (s.local.postmaster_alive, s.local.in_recovery) {
         (true, Some(false)) if s.local.armed == s.epoch() => Assessment::LeaderWritable,
@@ -291,7 +311,7 @@ fn assess_leader(own: &Own, s: &Situation) -> Assessment {
     }
 }
 
-/// A node without the lease.
+/// Assesses a node that does not hold the lease.
 fn assess_member(own: &Own, s: &Situation) -> Assessment {
     let answers = s.local.postmaster_alive && s.local.in_recovery == Some(false);
     let writable = answers || own.is_old_primary(s);
@@ -304,17 +324,19 @@ fn assess_member(own: &Own, s: &Situation) -> Assessment {
     if s.local.postmaster_alive { assess_running(own, s) } else { assess_stopped(own, s) }
 }
 
-/// A server runs here that does not lead.
+/// Assesses a non-leader whose server is running.
 fn assess_running(own: &Own, s: &Situation) -> Assessment {
     if s.cluster.system_identifier.is_none() {
         return Assessment::Settled;
     }
     let is_standby = !own.inspection.running_as_primary;
-    // It was started while nothing led: it may need WAL to become consistent, and gets none.
+    // The standby was started while there was no leader. It may need WAL to reach consistency, but
+    // receives none.
     let waits = own.has_copy() && is_standby;
     match s.local.in_recovery {
         Some(true) => Assessment::RunningReplica,
-        // Our login is refused, as with a new password that only the file has: its clients go on.
+        // Surus's login is refused, for example because a new password is only in the configuration
+        // file. Clients are still being served.
         None if is_standby && s.local.accepts_connections => Assessment::RunningReplica,
         None if waits && s.upstream.is_some() && s.upstream.as_ref() != own.upstream => {
             Assessment::WaitingReplica
@@ -323,7 +345,7 @@ fn assess_running(own: &Own, s: &Situation) -> Assessment {
     }
 }
 
-/// No server runs here, and another node leads or none.
+/// Assesses a non-leader whose server is stopped.
 fn assess_stopped(own: &Own, s: &Situation) -> Assessment {
     match (own.has_copy(), s.upstream.is_some(), s.cluster.system_identifier.is_some()) {
         (true, true, _) => Assessment::StoppedReplica,

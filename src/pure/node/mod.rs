@@ -1,5 +1,5 @@
-//! A node as a value: the situation that its flows are given, and the status that it shows to
-//! others.
+//! The pure model of a node: the situation that its flows receive, and the status that it reports
+//! to other nodes.
 pub mod assess;
 pub mod requests;
 pub mod running_flows;

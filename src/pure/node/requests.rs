@@ -1,10 +1,12 @@
-//! The end of an operator's orders: as soon as the flow `node` has taken them up, or they have no object any more.
+//! Clears an operator's requests as soon as the node flow has accepted them or they no longer
+//! apply.
 use super::situation::OperatorRequests;
 use crate::flow::node::State;
 use crate::problem::{Problem, problem};
 
-/// The node went from one state to another: an order that this fulfils is removed, and so is what was asked of a replica
-/// that leads now. Done when it has lost the lease again it would cost what only this copy has.
+/// Updates the requests after a transition of the node flow. A request that the transition fulfills
+/// is cleared, and so is a reinitialization of a replica that is now the leader. Executing that
+/// after the node has lost the lease again would destroy data that only this node has.
 pub fn moved(requests: &mut OperatorRequests, from: State, to: State) {
     match to {
         State::Restarting => requests.restart = false,
@@ -22,14 +24,13 @@ pub fn moved(requests: &mut OperatorRequests, from: State, to: State) {
     }
 }
 
-/// A copy may be under way in this state. Elsewhere an order to cancel one has no object, and must
-/// not cancel the next.
+/// Returns true if a replica build may be running in this state. In any other state a cancel
+/// request does not apply, and must not cancel the next build.
 fn copies(state: State) -> bool {
     matches!(state, State::Rebuilding | State::Building | State::Initialising)
 }
 
-/// The outcome of the restart that an operator ordered; `None` where this transition does not end
-/// it.
+/// Returns the outcome of a requested restart, or `None` if this transition does not complete it.
 pub fn restart_outcome(from: State, to: State, cause: &str) -> Option<Result<(), Problem>> {
     match (from, to) {
         (State::Restarting, State::Restarting) => None,

@@ -1,5 +1,5 @@
-//! The knowledge of the running flows in its own types, so that no part reads it from what
-//! operators are shown.
+//! Keeps the typed knowledge of the running flows, so that no component has to parse it from the
+//! output shown to operators.
 use crate::flow::node;
 use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};
@@ -9,10 +9,10 @@ use crate::machine::any::AnyMachine;
 use crate::machine::{Flow, Machine, State};
 use crate::operation::Source;
 
-/// One running flow: its state and its knowledge.
+/// The state and knowledge of one running flow.
 type Known<F> = Option<(State<F>, F)>;
 
-/// The running flows of one node that other parts need to know of.
+/// The running flows of one node that other components need to inspect.
 #[derive(Clone, Debug, Default)]
 pub struct Flows {
     node: Known<Node>,
@@ -22,7 +22,7 @@ pub struct Flows {
 }
 
 impl Flows {
-    /// Takes over the state and the knowledge of this machine.
+    /// Records the state and knowledge of `machine`.
     pub fn note(&mut self, machine: &dyn AnyMachine) {
         keep(&mut self.node, machine);
         keep(&mut self.build, machine);
@@ -30,7 +30,7 @@ impl Flows {
         keep(&mut self.restart, machine);
     }
 
-    /// The flow of this id runs no more.
+    /// Records that the flow with this ID is no longer running.
     pub fn forget(&mut self, flow: &str) {
         match flow {
             Node::ID => self.node = None,
@@ -41,55 +41,57 @@ impl Flows {
         }
     }
 
-    /// The state of the flow `node`.
+    /// Returns the state of the node flow.
     pub fn node_state(&self) -> Option<node::State> {
         self.node.as_ref().map(|(state, _)| *state)
     }
 
-    /// Index of the entry that ended the last lease whose leader this standby has left; 0: it left none.
+    /// Returns the index of the entry that ended the last lease whose leader this standby detached
+    /// from, or 0 if there is none.
     pub fn detached_at(&self) -> u64 {
         self.node.as_ref().map_or(0, |(_, node)| node.detached_at)
     }
 
-    /// The timeline on which this node led last; 0: none is known.
+    /// Returns the timeline on which this node was last the leader, or 0 if unknown.
     pub fn led_on(&self) -> u32 {
         self.node.as_ref().map_or(0, |(_, node)| node.led_on)
     }
 
-    /// The timeline that the last promotion could not begin here; 0: it did not fail.
+    /// Returns the timeline of this node's last promotion if it failed, or 0 otherwise.
     pub fn failed_timeline(&self) -> u32 {
         self.node.as_ref().map_or(0, |(_, node)| node.failed_timeline)
     }
 
-    /// A start takes longer than `primary_start_timeout` and goes on.
+    /// Returns true if a start is still running after `primary_start_timeout`.
     pub fn start_is_overdue(&self) -> bool {
         let restart = self.restart.as_ref();
         restart.is_some_and(|(state, known)| *state == restart::State::Starting && known.timed_out)
     }
 
-    /// A copy is made because the operator asked for one, or PostgreSQL is stopped for it.
+    /// Returns true if a requested reinitialization is in progress, including the shutdown that
+    /// precedes it.
     pub fn reinitializes(&self) -> bool {
         let works = [node::State::Rebuilding, node::State::Building];
         let node = self.node.as_ref();
         node.is_some_and(|(state, known)| works.contains(state) && known.reinit.is_some())
     }
 
-    /// The build that is under way, unless the node is past it.
+    /// Returns the running replica build, unless the node flow has already moved past it.
     pub fn running_build(&self) -> Option<&(replica_build::State, ReplicaBuild)> {
         let builds = [node::State::Building, node::State::Initialising];
         self.build.as_ref().filter(|_| self.node_state().is_some_and(|at| builds.contains(&at)))
     }
 
-    /// The upstream that PostgreSQL follows, as this node's own flows have it.
+    /// Returns the upstream that PostgreSQL follows, according to this node's flows.
     ///
-    /// The outer `None`: not known now; the operation that points it next writes the files with
-    /// what is in force then.
+    /// The outer `None` means that it is currently unknown. The next operation that sets the
+    /// upstream writes the files with the settings in effect at that time.
     pub fn upstream_in_use(&self) -> Option<Option<Source>> {
         let (state, node) = self.node.as_ref()?;
         if *state == node::State::Building
             && let Some((_, build)) = &self.build
         {
-            // The node's own is that of the time when the build began.
+            // The node flow's upstream dates from the start of the build.
             return Some(build.upstream.clone());
         }
         if *state != node::State::StandbyLeading {
@@ -122,7 +124,7 @@ mod tests {
         Source { member: member.into(), ..Source::default() }
     }
 
-    /// A machine of this flow, in this state.
+    /// Returns a machine of this flow in the given state.
     fn at<F: Flow>(state: &str, knowledge: F) -> Machine<F> {
         let record = Machine::start(knowledge).1.record;
         Machine::resume(Record { to: state.into(), ..record }).0
@@ -153,7 +155,8 @@ mod tests {
         assert_eq!(under("judging"), None);
     }
 
-    /// A change of the configuration cut a new copy off from its leader: another one had led when the build began.
+    /// Otherwise a configuration change would disconnect a new replica from its leader if another
+    /// member was the leader when the build started.
     #[test]
     fn upstream_of_a_new_copy_is_that_of_its_build() {
         let mut flows = flows("building", Node { upstream: Some(source("n1")), ..Node::default() });

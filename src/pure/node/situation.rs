@@ -1,7 +1,8 @@
-//! The situation of this node in the cluster: the level that every flow is given again and again.
+//! The situation of this node in the cluster: the level-triggered input that every flow receives
+//! repeatedly.
 //!
-//! Put together in [`compute`] from the replicated state, the live lease and the facts that the
-//! members have sent; decides nothing.
+//! [`compute`] assembles it from the replicated state, the live lease and the facts that the
+//! members have sent. It makes no decisions.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -19,133 +20,142 @@ mod compute;
 mod standby;
 mod upstream;
 
-/// Everything that may move a flow, as of one moment.
+/// A snapshot of everything that can cause a flow to make a transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Situation {
-    /// The lease, from this node's side.
+    /// The lease, as seen by this node.
     pub lease: LeaseStatus,
-    /// The replicated state, as far as the flows need it.
+    /// The part of the replicated state that the flows need.
     pub cluster: KnownCluster,
     /// PostgreSQL and the guard on this node.
     pub local: LocalServer,
-    /// The server to stream from; `None` while no member leads, before the cluster exists, and
-    /// where the tag `nostream` is set.
+    /// The server to stream from. `None` if there is no leader, the cluster does not exist yet, or
+    /// the tag `nostream` is set.
     pub upstream: Option<Source>,
-    /// The servers that a copy can be made from, best first.
+    /// The servers from which a base backup can be taken, best first.
     pub clone_offers: Vec<Offer>,
-    /// The timeline that the leader went on to, or was rewound to, while this replica does not stream; `None`: it
-    /// streams, or is on that timeline.
+    /// The timeline to which the leader has moved or was rewound while this replica is not
+    /// streaming. `None` if the replica is streaming or is on that timeline.
     pub timeline_behind_since: Option<u32>,
-    /// The same, where this replica has replayed WAL that is not on the way to the leader's timeline:
-    /// it will never stream.
+    /// The leader's timeline, if this replica has replayed WAL that is not in that timeline's
+    /// history and therefore can never stream.
     pub timeline_diverged_from: Option<u32>,
-    /// A change of leader that is due; `None` unless this node leads.
+    /// A switchover that is due. Always `None` unless this node is the leader.
     pub hand_over: Option<HandOver>,
-    /// The operator's orders for this node.
+    /// The operator's requests for this node.
     pub requests: OperatorRequests,
-    /// The next step of the synchronous set.
+    /// The next step for the synchronous set.
     pub sync: SyncStatus,
-    /// The remote of a standby cluster; all defaults in a primary cluster.
+    /// The standby cluster status. It has default values in a primary cluster.
     pub standby: StandbyStatus,
-    /// The settings in force.
+    /// The effective settings.
     pub policy: Policy,
 }
 
-/// The replicated state, as far as the flows need it.
+/// The part of the replicated state that the flows need.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KnownCluster {
-    /// `None` until the cluster was created or adopted.
+    /// The system identifier, or `None` until the cluster has been created or adopted.
     pub system_identifier: Option<String>,
-    /// Version of the dynamic configuration: the log index of its last change.
+    /// The version of the dynamic configuration, which is the Raft log index of its last change.
     pub config_version: u64,
-    /// The newest timeline that was reserved for a leader; 0: none was yet. While this node leads,
-    /// it is the one for its promotion.
+    /// The newest timeline reserved for a leader, or 0 if there is none yet. While this node is the
+    /// leader, it is the timeline for its promotion.
     pub reserved_timeline: u32,
-    /// The log names this node the leader, and no arbiter has confirmed that yet: its daemon has just come back, or a
-    /// majority is missing.
+    /// Whether the Raft log names this node as the leader but no arbiter has confirmed it yet,
+    /// because the daemon has just restarted or there is no majority.
     pub lease_is_awaited: bool,
 }
 
-/// The PostgreSQL of this node's data directory, and the guard beside it.
+/// The state of this node's PostgreSQL server and its guard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LocalServer {
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,
-    /// PostgreSQL runs, and its data directory was removed under it.
+    /// Whether the data directory was removed while PostgreSQL is running.
     pub data_is_gone: bool,
-    /// The node waits for a copy, and somebody else has put a cluster into its data directory.
+    /// Whether something else has put a cluster into the data directory while the node waits for a
+    /// base backup.
     pub data_is_back: bool,
-    /// `pg_is_in_recovery()`; `None` while PostgreSQL does not answer.
+    /// The result of `pg_is_in_recovery()`, or `None` while PostgreSQL does not respond.
     pub in_recovery: Option<bool>,
-    /// It accepts connections, also where it refuses Surus's own login or query: then `in_recovery` is unknown.
+    /// Whether the server accepts connections. This is also true if it refuses Surus's login or
+    /// query, in which case `in_recovery` is unknown.
     pub accepts_connections: bool,
-    /// The timeline that the server is on; zero while it does not answer.
+    /// The server's timeline, or 0 while it does not respond.
     pub timeline: u32,
-    /// The server's system identifier is another than the cluster's.
+    /// Whether the server's system identifier differs from the cluster's.
     pub foreign: bool,
-    /// A guard is armed here for the latest lease, and its deadline is ahead.
+    /// Whether a guard is armed for the latest lease and its deadline has not passed.
     pub guarded: bool,
-    /// The lease of an armed guard, also when its deadline has passed; `None`: no guard is armed.
+    /// The lease epoch of the armed guard, even if its deadline has passed. `None` if no guard is
+    /// armed.
     pub armed: Option<u64>,
 }
 
-/// The synchronous set: the next step towards the wanted one.
+/// The state of the synchronous set and the next step toward the desired set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SyncStatus {
-    /// `None` while nothing has to change.
+    /// The next step, or `None` if no change is needed.
     pub step: Option<SyncStep>,
-    /// Version of the synchronous set that the step was found for.
+    /// The version of the synchronous set for which the step was computed.
     pub version: u64,
-    /// The present set, to be published once more before PostgreSQL may wait for others, where an
-    /// earlier proposal may still be on its way; `None` while PostgreSQL waits for no standby.
+    /// The current set. If an earlier proposal may still be in flight, it must be published again
+    /// before PostgreSQL may wait for different standbys. `None` while PostgreSQL waits for no
+    /// standby.
     pub barrier: Option<Sync>,
-    /// Index of the entry since which no standby may confirm commits of the last leader; 0: a member leads, or
-    /// none has to mind.
+    /// The index of the entry since which no standby may acknowledge commits of the last leader. It
+    /// is 0 if there is a leader or no standby needs to detach.
     pub ended_at: u64,
 }
 
-/// The standby cluster that this is, if it is one: the remote, and the conditions of a promotion.
+/// The remote server and the promotion conditions, if this is a standby cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StandbyStatus {
-    /// The cluster that the leader follows; `None` for a primary cluster.
+    /// The cluster that the leader follows, or `None` for a primary cluster.
     pub remote: Option<Remote>,
-    /// The relation of the remote to this cluster, by this node's own poll.
+    /// The relation of the remote to this cluster, according to this node's poll.
     pub relation: RemoteRelation,
-    /// This server does not stream, and the remote writes on another timeline.
+    /// Whether this server is not streaming while the remote writes on another timeline.
     pub behind_remote: bool,
-    /// The remote answers and accepts writes: the other site's primary.
+    /// Whether the remote responds and accepts writes, which makes it the remote cluster's primary.
     pub remote_writes: bool,
-    /// The timeline that the other site's server is on; 0 while it does not answer.
+    /// The remote server's timeline, or 0 while it does not respond.
     pub remote_timeline: u32,
-    /// The section was taken out, and no condition of the promotion is open.
+    /// Whether the `standby_cluster` section was removed and all promotion conditions are met.
     pub may_be_promoted: bool,
-    /// The section was taken out before this cluster followed any other.
+    /// Whether the `standby_cluster` section was removed before this cluster ever followed the
+    /// remote.
     pub never_followed: bool,
-    /// Progress of a former primary cluster that is to follow another one.
+    /// The progress of a former primary cluster that is becoming a standby cluster.
     pub demotion: Demotion,
 }
 
 impl StandbyStatus {
-    /// True for a cluster that follows no other one, or is to and still owes its demotion.
+    /// Returns true if the cluster follows no other cluster, or is configured to but has not
+    /// completed its demotion.
     pub fn is_primary_cluster(&self) -> bool {
         self.remote.is_none() || self.demotion == Demotion::Owed
     }
 }
 
-/// A leader's orderly end as a primary, by which the log learns how far its cluster was.
+/// The state of the leader's clean step-down, which records the cluster's final WAL position in the
+/// Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Demotion {
-    /// It is done, or the cluster was never a primary one, or the remote accepts writes already.
+    /// The demotion is complete, the cluster was never a primary cluster, or the remote already
+    /// accepts writes.
     #[default]
     Settled,
     /// No leader has stepped down yet.
     Owed,
-    /// The same, while the remote was not polled yet or does not answer: it may write.
+    /// No leader has stepped down yet, and the remote may accept writes because it has not been
+    /// polled or does not respond.
     Unknown,
 }
 
@@ -153,104 +163,111 @@ pub enum Demotion {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {
-    /// The operator's settings for diverged data, and the methods to make a replica.
+    /// The configured handling of diverged data, and the replica creation methods.
     pub rejoin: RejoinRules,
-    /// `postgresql.pre_promote` is set.
+    /// Whether `postgresql.pre_promote` is set.
     pub pre_promote: bool,
-    /// This node leads and does not write, and by the latest facts another member could take over.
+    /// Whether this node is the leader but accepts no writes, and another member could take over
+    /// according to the latest facts.
     pub another_can_lead: bool,
-    /// The cluster is paused: nothing happens to PostgreSQL but by an order.
+    /// Whether the cluster is paused, so that PostgreSQL is changed only on request.
     pub paused: bool,
-    /// The operator has resumed, and the leader is there; or says in the pause that this leader is down: a server that
-    /// is left running ends with the deadline of its guard.
+    /// Whether the operator has resumed the cluster and the leader is reachable, or has declared
+    /// this leader down during the pause. A server that is left running is then stopped at its
+    /// guard's deadline.
     pub pause_ends: bool,
-    /// This daemon has just been started and may not know of a pause yet: a stopped server stays stopped so long.
+    /// Whether this daemon has just started and may not know of a pause yet. A stopped server stays
+    /// stopped during that time.
     pub is_returning: bool,
 }
 
-/// This node and the lease. `Mine` only while the confirmed deadline is ahead.
+/// The lease as seen by this node. It is `Mine` only until the confirmed deadline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum LeaseStatus {
-    /// No member holds it, as far as is known.
+    /// No member is known to hold the lease.
     #[default]
     Nobody,
-    /// Another member holds it; without a name while the cluster is created.
+    /// Another member holds the lease. The name is absent while the cluster is being created.
     Theirs { leader: Option<String> },
-    /// This node holds it.
+    /// This node holds the lease.
     Mine {
-        /// Number of the lease.
+        /// The epoch of the lease.
         epoch: u64,
-        /// Granted to create the cluster.
+        /// Whether the lease was granted to create the cluster.
         creates: bool,
     },
 }
 
-/// A change of leader that is due.
+/// A switchover that is due.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HandOver {
     /// The operator's request.
     pub request: FailoverRequest,
-    /// `None`: no member can take over, and the request is dropped.
+    /// The member that takes over. `None` if no member can, in which case the request is dropped.
     pub candidate: Option<String>,
 }
 
-/// The operator's orders for this node, until the flow `node` takes them up.
+/// The operator's requests for this node, kept until the node flow accepts them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorRequests {
-    /// PostgreSQL is to be restarted.
+    /// Whether a restart of PostgreSQL is requested.
     pub restart: bool,
-    /// The data is to be replaced by a new copy.
+    /// Whether a reinitialization of the data is requested.
     pub reinitialize: bool,
-    /// The options of that copy; all defaults without `reinitialize`.
+    /// The options of the reinitialization. They have default values unless `reinitialize` is set.
     #[serde(default)]
     pub build: ReinitOptions,
-    /// The running build is to be cancelled.
+    /// Whether cancellation of the running build is requested.
     #[serde(default)]
     pub cancel_build: bool,
-    /// The daemon is to stop.
+    /// Whether a shutdown of the daemon is requested.
     pub stop: bool,
 }
 
-/// The values that the situation is computed from: what a node reads, and nothing derived from it.
+/// The raw inputs from which the situation is computed. None of them is derived from the situation.
 pub struct Sources<'a> {
-    /// This node's id in Raft.
+    /// This node's Raft ID.
     pub own: RaftId,
-    /// Number of the copy in this node's data directory; 0: it has none.
+    /// The copy ID of this node's data directory, or 0 if it has none.
     pub copy: CopyId,
-    /// The replicated state, as far as it is applied here.
+    /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
-    /// The configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// This node's settings of PostgreSQL: its own file over the dynamic configuration.
+    /// This node's PostgreSQL settings, in which its configuration file overrides the dynamic
+    /// configuration.
     pub settings: &'a PostgresSettings,
-    /// Number of our lease while its deadline is ahead; `None`: we hold none.
+    /// The epoch of this node's lease while its deadline has not passed, or `None` if it holds
+    /// none.
     pub live_epoch: Option<u64>,
-    /// The latest facts of each member, this node's own included.
+    /// The latest facts of each member, including this node.
     pub heard: &'a BTreeMap<RaftId, &'a Facts>,
-    /// Members that have not reported for `ttl`; never this node.
+    /// The other members that have not reported for `ttl`.
     pub silent: Vec<RaftId>,
-    /// Members that this node has no connection to: their facts may be young, and they gone. Never
-    /// this node.
+    /// The other members to which this node has no connection. They may be down even if their facts
+    /// are recent.
     pub disconnected: Vec<RaftId>,
-    /// The operator's orders, as REST and signals left them.
+    /// The operator's requests, as received through the REST API and signals.
     pub requests: OperatorRequests,
-    /// The configured methods to make a replica, in order.
+    /// The configured replica creation methods, in order.
     pub methods: Vec<Method>,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,
-    /// PostgreSQL runs, and its data directory was removed under it.
+    /// Whether the data directory was removed while PostgreSQL is running.
     pub data_is_gone: bool,
-    /// The node waits for a copy, and somebody else has put a cluster into its data directory.
+    /// Whether something else has put a cluster into the data directory while the node waits for a
+    /// base backup.
     pub data_is_back: bool,
-    /// Lease and deadline of the armed guard; `None`: none is armed.
+    /// The lease epoch and deadline of the armed guard, or `None` if no guard is armed.
     pub guard: Option<(u64, Millis)>,
-    /// This host's clock (CLOCK_BOOTTIME, ms), by which deadlines count.
+    /// This host's clock (CLOCK_BOOTTIME, in ms), against which deadlines are measured.
     pub now: Millis,
-    /// The wall clock, by which the operator's schedules count.
+    /// The wall clock, against which the operator's schedules are measured.
     pub wall_clock: Timestamp,
-    /// This node leads and does not write, and by the latest facts another member could take over.
+    /// Whether this node is the leader but accepts no writes, and another member could take over
+    /// according to the latest facts.
     pub another_can_lead: bool,
-    /// This node may not know yet what was agreed on while its daemon was away.
+    /// Whether this node may not yet know what was committed while its daemon was down.
     pub is_returning: bool,
 }
 
@@ -259,13 +276,13 @@ impl Sources<'_> {
         self.settings.use_slots != Some(false)
     }
 
-    /// Facts of a member that are young enough to decide by.
+    /// Returns a member's facts if they are recent enough to base decisions on.
     fn fresh(&self, id: RaftId) -> Option<&Facts> {
         self.heard.get(&id).copied().filter(|_| id == self.own || !self.silent.contains(&id))
     }
 
-    /// The lease of an armed guard whose deadline is ahead. It ends with the next lease: a guard that was left in
-    /// a pause has no deadline.
+    /// Returns the lease epoch of an armed guard whose deadline has not passed. A later lease
+    /// supersedes it, because a guard left over from a pause has no deadline.
     fn guarded(&self) -> Option<u64> {
         let counts = |(epoch, deadline): &(u64, Millis)| {
             self.now < *deadline && *epoch >= self.cluster.epoch
@@ -275,7 +292,7 @@ impl Sources<'_> {
 }
 
 impl Situation {
-    /// The epoch of this node's lease.
+    /// Returns the epoch of this node's lease.
     pub fn epoch(&self) -> Option<u64> {
         match self.lease {
             LeaseStatus::Mine { epoch, .. } => Some(epoch),
@@ -283,8 +300,8 @@ impl Situation {
         }
     }
 
-    /// Takes out another member that leads by an entry from before `detached_at`: this node has left it
-    /// since, and the log of a daemon that has just come back does not say so yet.
+    /// Clears a leader that is known only from an entry older than `detached_at`. This node has
+    /// since detached from that leader, but a restarted daemon may not have applied that far yet.
     pub fn forget_leader_of_before(&mut self, detached_at: u64) {
         let leads = matches!(self.lease, LeaseStatus::Theirs { .. });
         if leads && self.sync.version < detached_at {

@@ -1,10 +1,11 @@
-//! The physical replication slots of a node: one for each standby that needs it, none that holds WAL
-//! for no use.
+//! Computes a node's physical replication slots: one for each standby that needs it, and none that
+//! retains WAL unnecessarily.
 //!
-//! Every node that may lead has a slot for every other member that streams, and for each permanent
-//! one that fits the kind of cluster: a member that was away while the leader changed finds its WAL
-//! at the new one. A node that never leads has slots for those alone that stream from it. The slot of a member that is
-//! not heard any more is made nowhere anew, and the leader drops it after `member_slots_ttl` (SL-5).
+//! Every node that may become leader has a slot for every other streaming member, and every
+//! permanent slot that matches the kind of cluster. A member that was down during a leader change
+//! therefore finds its WAL on the new leader. A node that can never become leader has slots only
+//! for the members that stream from it. The slot of an unreachable member is not recreated
+//! anywhere, and the leader drops it after `member_slots_ttl` (SL-5).
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::facts::Facts;
@@ -16,44 +17,46 @@ use crate::config::Dynamic;
 use crate::postgres::slot::slot_name;
 use crate::postgres::wal::lsn::Lsn;
 
-/// A node, as far as its slots follow from it.
+/// The properties of a node that determine its slots.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
-    /// Its id in Raft.
+    /// The node's Raft ID.
     pub own: RaftId,
-    /// The replicated state, as far as it is applied here.
+    /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
-    /// The latest facts of every member that sent any.
+    /// The latest facts of every member that has sent any.
     pub heard: &'a BTreeMap<RaftId, &'a Facts>,
-    /// The members that were not heard for a while.
+    /// The members that have not reported recently.
     pub silent: &'a BTreeSet<RaftId>,
-    /// It holds the lease.
+    /// Whether the node holds the lease.
     pub holds_lease: bool,
-    /// The dynamic configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// The latest answer of its PostgreSQL.
+    /// The latest query results from the node's PostgreSQL.
     pub sql: &'a SqlFacts,
-    /// Its tags forbid it to lead: no other member will ever follow it as the leader.
+    /// Whether the node's tags prevent it from becoming leader, so that no member will ever follow
+    /// it as the leader.
     pub never_leads: bool,
 }
 
 /// The physical slots of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slots {
-    /// Names of those that it keeps.
+    /// The names of the slots that the node keeps.
     pub kept: Vec<String>,
-    /// Names of those among them whose time runs: nobody has heard their members for a while.
+    /// The names of the kept slots that are expiring because their members have not reported
+    /// recently.
     pub unclaimed: Vec<String>,
-    /// Names of those that are there and would only hold WAL: they are to be dropped.
+    /// The names of existing slots that would only retain WAL and must be dropped.
     pub idle: Vec<String>,
-    /// What is due for those that it keeps.
+    /// The steps that are due for the kept slots.
     pub steps: Vec<(String, Step)>,
 }
 
 impl Slots {
-    /// The slots that neither a member nor the configuration claims, in the order of
-    /// [`Orphans::look`]: those to tell of, and those whose time is over. Of the logical ones only
-    /// `made` counts.
+    /// Returns the slots that neither a member nor the configuration claims, as [`Orphans::look`]
+    /// does: first the slots to report, then the slots that have expired. A logical slot is
+    /// considered only if `made` returns true for it.
     pub fn orphans(
         &self,
         known: &mut Orphans,
@@ -72,7 +75,8 @@ impl Slots {
 }
 
 impl Node<'_> {
-    /// The slots of this node; `None` while its PostgreSQL is a primary that does not lead.
+    /// Returns the slots of this node, or `None` while its PostgreSQL is a primary without the
+    /// lease.
     pub fn slots(self) -> Option<Slots> {
         let leads = self.holds_lease && (!self.sql.in_recovery || self.follows_remote());
         if !leads && !self.sql.in_recovery {
@@ -90,7 +94,7 @@ impl Node<'_> {
             let found = named(&self.sql.slots, name);
             !kept.contains(name) && found.is_some_and(|slot| slot.physical && !slot.active)
         };
-        // In a pause none is dropped.
+        // No slot is dropped during a pause.
         let idle = others.into_iter().filter(is_idle).filter(|_| !self.cluster.is_paused());
         let idle = idle.collect();
         Some(Slots { kept, unclaimed, idle, steps })
@@ -100,8 +104,8 @@ impl Node<'_> {
         self.dynamic.standby_cluster.is_some()
     }
 
-    /// The names of all slots that members or the configuration could claim: those that are kept, and
-    /// the others.
+    /// Returns the names of all slots that members or the configuration could claim, split into
+    /// kept and not kept.
     fn names(self, serves_few: bool, is_source: bool) -> (Vec<String>, Vec<String>) {
         let own = self.cluster.name_of(self.own).unwrap_or_default();
         let is_kept = |id: &RaftId, member: &Member| {
@@ -116,7 +120,7 @@ impl Node<'_> {
         let permanent = self.dynamic.permanent_slots.iter().filter(|slot| slot.logical.is_none());
         let permanent = permanent.map(|slot| {
             let fits = slot.in_standby_cluster.is_none_or(|remote| remote == self.follows_remote());
-            // Nobody streams from itself.
+            // A node does not stream from itself.
             (slot.name.clone(), fits && !serves_few && slot.name != slot_name(own))
         });
         let (kept, others): (Vec<_>, Vec<_>) =
@@ -130,7 +134,8 @@ impl Node<'_> {
         (names(kept), names(others))
     }
 
-    /// A member that has lost its state directory stands there twice for a while: it is not silent.
+    /// Returns the slot names of the silent members. A member that has lost its state directory is
+    /// listed twice for a while, and is not considered silent.
     fn names_of_silent(self) -> Vec<String> {
         let heard = self.cluster.members.iter().filter(|(id, _)| !self.silent.contains(*id));
         let heard: BTreeSet<String> = heard.map(|(_, member)| slot_name(&member.name)).collect();
@@ -138,9 +143,9 @@ impl Node<'_> {
         members.map(slot_name).filter(|name| !heard.contains(name)).collect()
     }
 
-    /// The slot of a silent member is still there: on a replica as long as on the leader.
-    /// A silent leader's report is ignored: it lists no slot for the leader itself, which will need
-    /// one after the failover.
+    /// Returns true if the slot of a silent member still exists. A replica keeps the slot for as
+    /// long as the leader does. A silent leader's report is ignored, because it lists no slot for
+    /// the leader itself, which will need one after the failover.
     fn is_left(self, name: &str, is_source: bool) -> bool {
         let own = &self.sql.slots;
         if self.cluster.lease.as_ref().is_some_and(|lease| self.silent.contains(&lease.holder)) {
@@ -150,7 +155,7 @@ impl Node<'_> {
         named(slots, name).is_some()
     }
 
-    /// What the leader's PostgreSQL said last; `None` while no leader is known.
+    /// Returns the latest SQL facts of the leader, or `None` if no leader is known.
     fn leaders(&self) -> Option<&SqlFacts> {
         let leader = self.cluster.lease.as_ref()?.holder;
         self.heard.get(&leader)?.sql.as_ref()
@@ -166,7 +171,8 @@ impl Node<'_> {
         kept.iter().filter_map(|name| Some((name.clone(), step(name)?))).collect()
     }
 
-    /// Without a leader that answers every slot stays where it is.
+    /// Returns the steps for a replica's slots. Without a responsive leader, every slot stays where
+    /// it is.
     fn replicas_steps(self, kept: &[String]) -> Vec<(String, Step)> {
         let Some(theirs) = self.leaders() else { return Vec::new() };
         let place = |name: &str| {
@@ -174,8 +180,9 @@ impl Node<'_> {
             Some(found.restart_lsn).filter(|at| *at > Lsn(0))
         };
         let redo = self.sql.redo_lsn;
-        // A leftover of our own lead: the leader would keep deleted rows for nobody (SL-6). Not where
-        // an absent member needs the WAL that only this slot holds.
+        // A slot left over from this node's time as leader would make the leader retain dead rows
+        // unnecessarily (SL-6). It is not recreated if an absent member needs WAL that only this
+        // slot retains.
         let keeps_rows = |own: &Slot, leaders: Option<Lsn>| {
             let is_old = own.xmin != 0 && !own.active && own.physical;
             is_old && !self.cluster.is_paused() && leaders.is_none_or(|at| at >= redo)

@@ -1,11 +1,12 @@
-//! The status that a node shows to others: its phase, and Patroni's one sentence for the cycle.
+//! The status that a node reports to other nodes: its phase, and a Patroni-style status message for
+//! each HA loop iteration.
 use crate::cluster::facts::{DataDirectory, Phase};
 use crate::cluster::state::ClusterState;
 use crate::flow::node::State;
 use crate::postgres::guc::recovery_target::RecoveryProgress;
 
-/// The phase that others see in this state of the flow `node`. A new state has to be placed here to
-/// compile.
+/// Returns the phase that other nodes see for this state of the node flow. The match is exhaustive,
+/// so a new state must be added here.
 pub fn phase(state: State) -> Phase {
     match state {
         State::Initialising => Phase::Initialising,
@@ -41,41 +42,45 @@ pub fn phase(state: State) -> Phase {
     }
 }
 
-/// The facts that the sentence is made of.
+/// The facts from which the status message is built.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen<'a> {
-    /// `None` until the flow has begun.
+    /// The state of the node flow, or `None` until it has started.
     pub state: Option<State>,
     /// This node's name.
     pub own_name: &'a str,
-    /// No majority answers, and the leader goes on by the promises of the members.
+    /// Whether the leader is continuing on the members' failsafe promises because no majority
+    /// responds.
     pub failsafe: bool,
-    /// Its tags forbid that it leads.
+    /// Whether the node's tags prevent it from becoming leader.
     pub never_leads: bool,
-    /// The obstacle on this node's way into a cluster, in words; `None` once it is in one.
+    /// A description of what prevents this node from entering a cluster, or `None` once it is in
+    /// one.
     pub joining: Option<&'a str>,
     /// The replicated state.
     pub cluster: &'a ClusterState,
-    /// A majority has confirmed the arbiter within the last ttl.
+    /// Whether a majority has confirmed the arbiter within the last ttl.
     pub has_quorum: bool,
-    /// That has been so at least once.
+    /// Whether there has been a quorum at least once.
     pub had_quorum: bool,
-    /// Content of the data directory.
+    /// The contents of the data directory.
     pub data: &'a DataDirectory,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,
-    /// Progress of a restored cluster's recovery; `None`: none is under way.
+    /// The progress of a restored cluster's recovery, or `None` if no recovery is running.
     pub recovery: Option<&'a RecoveryProgress>,
-    /// The first problem of a standby leader with its remote; `None`: there is none.
+    /// The first problem that a standby leader has with its remote, if any.
     pub remote_problem: Option<&'a str>,
-    /// A primary's start takes longer than `primary_start_timeout`, and no other can lead.
+    /// Whether a primary's start has exceeded `primary_start_timeout` while no other member can
+    /// become leader.
     pub start_is_overdue: bool,
-    /// Cause of the last wait before another attempt; empty: nothing has failed since the node served.
+    /// The cause of the last retry delay, or empty if nothing has failed since the node was last in
+    /// service.
     pub failure: &'a str,
 }
 
 impl Seen<'_> {
-    /// Patroni's one sentence about this cycle.
+    /// Returns the Patroni-style status message for this HA loop iteration.
     pub fn sentence(&self) -> String {
         let sentence = self.managed_sentence();
         if self.cluster.is_paused() { format!("PAUSE: {sentence}") } else { sentence }
@@ -135,7 +140,8 @@ impl Seen<'_> {
         })
     }
 
-    /// Patroni's words for what a pause leaves as it is; `None`: nothing is out of the ordinary.
+    /// Returns Patroni's message for an unusual condition that a pause leaves unchanged, or `None`
+    /// if there is none.
     fn left_in_pause(&self) -> Option<&'static str> {
         if !self.cluster.is_paused() || self.state != Some(State::Deciding) {
             return None;
@@ -181,7 +187,8 @@ impl Seen<'_> {
     }
 }
 
-/// The data or server that Surus does not touch, and the operator's way out.
+/// Returns a message that explains why Surus does not touch the data or the server, and what the
+/// operator can do.
 pub fn why_blocked(data: &DataDirectory, cluster: Option<&str>) -> String {
     match (data, cluster) {
         (DataDirectory::Broken { problem }, Some(_)) => format!(

@@ -12,8 +12,9 @@ use crate::cluster::state::CopyId;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Time that PostgreSQL is given to abandon the record by itself, which it does if the record ends
-/// within a segment. This covers two retries at the default `wal_retrieve_retry_interval`.
+/// The time that PostgreSQL is given to abandon the record without help, which it does if the
+/// record ends within a segment. This covers two retries at the default
+/// `wal_retrieve_retry_interval`.
 const REPAIR_AFTER_MS: Millis = 10_000;
 
 /// A timeline switch at which the old timeline's WAL continues with another record.

@@ -1,22 +1,25 @@
-//! The answer to a node that is about to remove its copy of the cluster, which may need just this one (promise P4).
+//! Decides whether a node may remove its data, which may be the only copy that the cluster has left
+//! (promise P4).
 use crate::cluster::Millis;
 use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, PostgresSettings};
 use crate::operation::WipePermission;
 use crate::view::View;
 
-/// Longest wait in ms for a leader that was chosen just now, or starts again, to accept writes.
+/// The maximum time in ms to wait for a newly elected or restarting leader to accept writes.
 pub const LEADER_MS_MAX: Millis = 60_000;
 
-/// The keys of the configuration with which a rejoin removes data that cannot be rewound, or diverged.
+/// The configuration keys that allow a rejoin to remove data that cannot be rewound or has
+/// diverged.
 pub const ON_REWIND_FAILURE: &str = "remove_data_directory_on_rewind_failure";
 pub const ON_DIVERGED_TIMELINES: &str = "remove_data_directory_on_diverged_timelines";
 
-/// True while this key permits a removal; no other name does.
+/// Returns true if the configuration key `key` currently permits a removal. Any other name returns
+/// false.
 pub fn is_permitted_by(key: &str, settings: &PostgresSettings, dynamic: &Dynamic) -> bool {
     let value = match key {
         ON_REWIND_FAILURE => settings.remove_data_directory_on_rewind_failure,
-        // What diverged from another site is for the operator to judge.
+        // Data that diverged from a remote cluster is left for the operator to evaluate.
         ON_DIVERGED_TIMELINES if dynamic.standby_cluster.is_none() => {
             settings.remove_data_directory_on_diverged_timelines
         }
@@ -25,20 +28,20 @@ pub fn is_permitted_by(key: &str, settings: &PostgresSettings, dynamic: &Dynamic
     value == Some(true)
 }
 
-/// The answer.
+/// The decision about removing the local data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clearing {
-    /// Another copy leads, or what lies here is none.
+    /// Another copy is the leader, or the local data is not a complete copy.
     Permitted,
-    /// Another member holds the lease and does not accept writes: it is promoted, or starts again. The copy stays
-    /// unless that ends within [`LEADER_MS_MAX`].
+    /// Another member holds the lease but does not accept writes yet, because it is being promoted
+    /// or restarted. The data is kept unless that completes within [`LEADER_MS_MAX`].
     Awaited,
-    /// The copy stays.
+    /// The data must be kept.
     Refused,
 }
 
 impl Clearing {
-    /// The answer by this node's view at `now`, in ms of its own clock.
+    /// Returns the decision based on this node's view at `now`, in ms on its clock.
     pub fn of(
         permission: &WipePermission,
         view: &View,
@@ -60,8 +63,9 @@ impl Clearing {
     }
 }
 
-/// True while another member leads and was heard of lately; it has to accept writes, or to follow the remote of a
-/// standby cluster. For the leader of such a cluster the other copy is the remote's.
+/// Returns true if another member is the leader and has reported recently. That member must accept
+/// writes, or follow the remote of a standby cluster. For a standby leader itself, the other copy
+/// is the remote server.
 fn another_copy_leads(view: &View, lease: &Lease, dynamic: &Dynamic, now: Millis) -> bool {
     let remote = dynamic.standby_cluster.as_ref();
     if lease.holder == view.own_id {
@@ -79,7 +83,8 @@ mod tests {
     use crate::cluster::facts::sql::SqlFacts;
     use crate::view::Heard;
 
-    /// The lease 3 of this member, whose PostgreSQL answered at 50,000 ms, as node 1 sees it.
+    /// Returns node 1's view of a cluster in which `holder` has lease 3 and its PostgreSQL
+    /// responded at 50,000 ms.
     fn leads(holder: u64, in_recovery: bool) -> View {
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         let facts = Facts { raft_id: holder, sql, ..Facts::default() }.into();
@@ -103,13 +108,13 @@ mod tests {
         assert_eq!(judged(&View::default(), 50_001), Clearing::Refused, "no member leads");
     }
 
-    /// It may be gone for good, and with it the last other copy.
+    /// The leader may be permanently lost, and with it the only other copy.
     #[test]
     fn a_leader_that_is_silent_makes_no_copy_needless() {
         assert_eq!(judged(&leads(2, false), 55_000), Clearing::Awaited);
     }
 
-    /// The leader of a later lease may lack what this copy has.
+    /// The leader of a later lease may lack WAL that this copy has.
     #[test]
     fn a_newer_copy_counts_only_under_the_lease_that_attested_it() {
         let (view, dynamic) = (leads(2, false), Dynamic::default());

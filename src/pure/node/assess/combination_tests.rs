@@ -1,4 +1,4 @@
-//! The assessment over all combinations of local data, local server and replicated state.
+//! Tests the assessment for all combinations of local data, local server and replicated state.
 use std::collections::BTreeSet;
 
 use super::tests::{CLUSTER, present, upstream};
@@ -89,7 +89,7 @@ fn situations() -> Vec<Situation> {
     all
 }
 
-/// Every combination, with its assessment.
+/// Calls `check` for every combination and its assessment.
 fn each(mut check: impl FnMut(&Own, &Situation, Assessment)) {
     let (inspections, situations, b) = (inspections(), situations(), upstream("b"));
     for inspection in &inspections {
@@ -113,7 +113,7 @@ fn writes(s: &Situation) -> bool {
     s.local.postmaster_alive && s.local.in_recovery == Some(false)
 }
 
-/// None is shadowed by those before it.
+/// No assessment is shadowed by an earlier rule.
 #[test]
 fn every_assessment_is_reached() {
     let mut reached = BTreeSet::new();
@@ -123,7 +123,7 @@ fn every_assessment_is_reached() {
     assert_eq!(reached.len(), Assessment::Settled as usize + 1, "{reached:?}");
 }
 
-/// A primary without lease and guard is stopped, unless it is foreign.
+/// A primary without a lease and a guard is stopped, unless it is foreign.
 #[test]
 fn a_primary_without_lease_is_never_left_running() {
     each(|own, s, assessment| {
@@ -137,8 +137,8 @@ fn a_primary_without_lease_is_never_left_running() {
     });
 }
 
-/// A distribution starts an old leader at boot, and the password in this node's file is an earlier one: it wrote on
-/// beside the present leader. Promise P1.
+/// A distribution starts an old leader at boot, and this node's configuration has an outdated
+/// password. The server must not keep accepting writes alongside the current leader (P1).
 #[test]
 fn an_old_primary_that_tells_nothing_is_stopped() {
     let judged = |leads: bool, (unmanaged, accepts_connections), paused: bool| {
@@ -176,7 +176,8 @@ fn an_old_primary_that_tells_nothing_is_stopped() {
     assert_eq!(judged(false, (true, true), false), Assessment::Unmanaged, "no other one leads");
 }
 
-/// Foreign data and servers are neither led, nor built over, nor followed.
+/// Foreign data and servers are never used as a leader, overwritten by a build, or run as a
+/// replica.
 #[test]
 fn foreign_data_is_never_worked_with() {
     use Assessment::*;
@@ -196,7 +197,8 @@ fn foreign_data_is_never_worked_with() {
     });
 }
 
-/// Leading is for the holder, replicating for the others.
+/// Leader assessments apply only to the lease holder, and replica assessments only to other
+/// members.
 #[test]
 fn only_the_holder_is_assessed_as_leader() {
     use Assessment::*;
@@ -228,7 +230,7 @@ fn only_the_holder_is_assessed_as_leader() {
     });
 }
 
-/// What people do to a server in a pause is left as it is, until they order something.
+/// Manual changes to a server during a pause are left alone until the operator makes a request.
 /// Spec: PA-3, PA-5, PA-6, PA-7, PA-8, PA-34, I-11.
 #[test]
 fn in_a_pause_nothing_is_done_without_an_order() {
@@ -267,7 +269,7 @@ fn in_a_pause_orders_are_carried_out() {
     assert!(orders.iter().all(|order| found.contains(order)), "{found:?}");
 }
 
-/// People may still save something of them. Promise P4.
+/// An operator may still be able to salvage some of the data (P4).
 #[test]
 fn data_that_cannot_be_read_are_never_taken_for_none() {
     each(|own, situation, found| {

@@ -1,4 +1,4 @@
-//! The assessment of one node, in one condition after the other.
+//! Tests the assessment of one node in individual conditions.
 use super::*;
 use crate::node::situation::{
     Demotion, KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus,
@@ -34,8 +34,8 @@ fn own_of(inspection: &Inspection) -> Own<'_> {
     }
 }
 
-/// A crashed leader that followed at once would leave the log without its position, and bound to a
-/// copy that may be replaced.
+/// If a crashed leader followed the remote immediately, the Raft log would lack its final position
+/// and would be tied to data that may be replaced.
 #[test]
 fn copy_leads_as_a_primary_until_the_demotion_is_settled() {
     use Assessment::*;
@@ -61,7 +61,8 @@ fn copy_leads_as_a_primary_until_the_demotion_is_settled() {
     assert_eq!(at(Demotion::Settled), StandbyLeader);
 }
 
-/// Its files say that it was started as a primary: it counts as one until it says otherwise.
+/// A server whose files show that it was started as a primary is treated as one until it reports
+/// otherwise.
 #[test]
 fn primary_that_does_not_answer_may_be_writable() {
     let may = |running_as_primary, in_recovery| {
@@ -74,8 +75,8 @@ fn primary_that_does_not_answer_may_be_writable() {
     assert!(!may(false, None) && !may(true, Some(true)));
 }
 
-/// After a restart nobody could log in, as the password was changed: the healthy primary was to be
-/// promoted, which failed, and was shut down for it.
+/// After a password change and a restart, Surus cannot log in. It must not try to promote the
+/// healthy primary and then shut it down when that fails.
 #[test]
 fn a_leader_that_does_not_answer_is_not_promoted_again() {
     let at = |running_as_primary| {
@@ -101,7 +102,8 @@ fn a_leader_that_does_not_answer_is_not_promoted_again() {
     assert_eq!(at(false), Assessment::LeaderToPromote);
 }
 
-/// It may not know of a pause yet; before there is a cluster there is none. Nobody ordered anything in it.
+/// A restarted daemon may not know of a pause yet, so a pending request is not treated as one made
+/// during a pause. Before the cluster exists there can be no pause.
 #[test]
 fn a_stopped_server_waits_until_its_daemon_knows_of_a_pause() {
     use Assessment::*;
@@ -126,12 +128,13 @@ fn a_stopped_server_waits_until_its_daemon_knows_of_a_pause() {
     assert_eq!(found(None, true), found(None, false));
 }
 
-/// One node: its data, whether its server was started as a primary, and the world around it.
+/// Returns the assessment of a node with this data, after the closure has modified its inspection
+/// and situation.
 fn found(data: DataDirectory, bend: impl FnOnce(&mut Inspection, &mut Situation)) -> Assessment {
     found_of(data, |_| {}, bend)
 }
 
-/// The same of a node with a past.
+/// Returns the same assessment for a node with additional local knowledge.
 fn found_of(
     data: DataDirectory,
     past: impl FnOnce(&mut Own),
@@ -158,7 +161,8 @@ fn leads(s: &mut Situation, creates: bool) {
     s.lease = LeaseStatus::Mine { epoch: 4, creates };
 }
 
-/// A password that was changed in the file first: the replica was stopped, and not started before its role had it.
+/// A password may be changed in the configuration file first. A replica that was stopped for that
+/// reason could not be started until its role had the new password.
 #[test]
 fn a_replica_that_refuses_our_login_is_not_stopped() {
     let accepts = |accepts_connections, running_as_primary| {
@@ -173,7 +177,8 @@ fn a_replica_that_refuses_our_login_is_not_stopped() {
     assert_eq!(accepts(true, true), Assessment::WritableWithoutLease, "it is a primary");
 }
 
-/// All combinations are millions; these say at once which one is judged wrongly.
+/// The exhaustive test covers millions of combinations. These cases show directly which one is
+/// assessed wrongly.
 #[test]
 fn a_member_without_the_lease_follows_waits_or_stops() {
     use Assessment::*;
@@ -291,7 +296,8 @@ fn what_is_not_the_clusters_is_left_alone() {
     assert_eq!(assess(&own, &Situation { cluster, ..Situation::default() }), FailedBootstrap);
 }
 
-/// It is taken over where no other primary can write beside it; else it is left to its operator.
+/// The server is adopted if no other primary can accept writes at the same time. Otherwise it is
+/// left to its operator.
 #[test]
 fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
     use Assessment::*;
@@ -330,7 +336,8 @@ fn a_server_that_ran_before_its_daemon_is_adopted_or_left() {
     assert_eq!(found(DataDirectory::Empty, asked), ReplicaToRebuild, "nothing is replaced");
 }
 
-/// A server that an operator stopped stays stopped; one stopped here for a step starts again.
+/// A server that an operator stopped stays stopped. A server that this node stopped as part of a
+/// step is started again.
 #[test]
 fn in_a_pause_only_what_this_node_began_goes_on() {
     use Assessment::*;
@@ -374,8 +381,8 @@ fn in_a_pause_only_what_this_node_began_goes_on() {
     assert_eq!(at(false, standby(), &runs_on), RunningReplica, "it is asked of a running one");
 }
 
-/// A person started it without `standby.signal`. A restart makes it a standby, which can be chosen: the order was never
-/// taken up, and the operator waited. Promise P7.
+/// The server was started manually without `standby.signal`. A restart makes it a standby that can
+/// be elected, so the request must not be ignored (P7).
 #[test]
 fn in_a_pause_a_second_primary_is_restarted_by_order() {
     use Assessment::*;
@@ -401,8 +408,9 @@ fn in_a_pause_a_second_primary_is_restarted_by_order() {
     assert_eq!(at(Some(false), true, ordered), LeaderUnguarded, "the leader, as a primary");
 }
 
-/// Its host was started anew in a pause, and a majority is not there yet, or a person starts it as a primary just now.
-/// By that order it became a standby, which was not promoted before the pause was over. Promise P7.
+/// The host rebooted during a pause and there is no majority yet, or the server is being started
+/// manually as a primary. A restart request must not make the leader a standby, which would not be
+/// promoted until the pause ends (P7).
 #[test]
 fn in_a_pause_no_order_makes_the_leader_a_standby() {
     use Assessment::*;
@@ -432,7 +440,8 @@ fn in_a_pause_no_order_makes_the_leader_a_standby() {
     assert_eq!((silent(false), silent(true)), (Settled, ReplicaToStart));
 }
 
-/// It wrote on without its daemon, which is back now, and another one leads.
+/// The server kept accepting writes without its daemon. The daemon is now back, and another member
+/// is the leader.
 /// Spec: PA-40.
 #[test]
 fn a_leader_that_was_not_down_as_it_was_said_is_stopped() {

@@ -1,4 +1,4 @@
-//! The situation from its sources.
+//! Computes the situation from its sources.
 use jiff::Timestamp;
 
 use super::standby::standby_status;
@@ -18,7 +18,7 @@ use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permi
 use crate::operation::RejoinRules;
 
 impl Situation {
-    /// The situation that these sources describe.
+    /// Returns the situation that these sources describe.
     pub fn compute(s: Sources) -> Situation {
         // Expired reports are replaced here, so that no rule below can use their contents.
         let expired = expired_reports(&s);
@@ -77,9 +77,9 @@ fn expired_reports(s: &Sources) -> Vec<(RaftId, Facts)> {
     silent.map(|(id, facts)| (id, facts.expired())).collect()
 }
 
-/// True in a pause whose end waits for the leader alone, which is there, and in one that does not keep the lease of
-/// this leader. Where the leader is lost the pause goes on until the operator answers for it, and nothing that is
-/// stopped meanwhile is started again.
+/// Returns true if the pause is ending and waits only for a reachable leader, or if the pause does
+/// not retain this leader's lease. If the leader is lost, the pause continues until the operator
+/// decides, and servers that are stopped in the meantime are not restarted.
 fn pause_ends(s: &Sources) -> bool {
     let holder = s.cluster.lease.as_ref().map(|lease| lease.holder);
     let is_replaced = holder == Some(s.own) && s.cluster.replaces_leader();
@@ -114,15 +114,16 @@ fn local_server(s: &Sources, own: Option<&Facts>) -> LocalServer {
     }
 }
 
-/// True when the holder has our name under another id: that was this node before its state
-/// directory was lost, and no node has that id any more.
+/// Returns true if the holder has this node's name but another ID. The holder was then this node
+/// before its state directory was lost, and no node has that ID any more.
 fn was_us(s: &Sources, holder: RaftId) -> bool {
     let own = s.heard.get(&s.own).map(|facts| facts.name.as_str());
     holder != s.own && own.is_some() && s.cluster.name_of(holder) == own
 }
 
-/// The lease from this node's side. A lease that our own guard was armed for was granted: a log
-/// that does not have it has not caught up since the daemon came back, and its lease is an old one.
+/// Returns the lease as seen by this node. If the local guard is armed for a lease that the Raft
+/// log does not contain yet, the log has not caught up since the daemon restarted, and the lease in
+/// the log is outdated.
 fn lease_status(s: &Sources) -> LeaseStatus {
     match &s.cluster.lease {
         _ if s.guarded().is_some_and(|epoch| epoch > s.cluster.epoch) => LeaseStatus::Nobody,
@@ -141,8 +142,8 @@ fn lease_status(s: &Sources) -> LeaseStatus {
     }
 }
 
-/// True once a new leader writes, by its own facts: until then ours may be the best copy that is
-/// left, and an order to copy anew waits.
+/// Returns true once a new leader reports that it accepts writes. Until then this node may have the
+/// best remaining data, so a reinitialization request waits.
 fn leader_has_begun(s: &Sources, lease: &LeaseStatus) -> bool {
     let LeaseStatus::Theirs { .. } = lease else { return true };
     let holder = s.cluster.lease.as_ref().and_then(|lease| s.heard.get(&lease.holder));
@@ -168,8 +169,9 @@ fn rules(s: &Sources) -> RejoinRules {
     }
 }
 
-/// Only the holder acts on a request, and only on one that is due and meant for it. One whose time came in a pause, or
-/// long ago, is dropped: the operator does not expect it any more.
+/// Returns the switchover that is due. Only the holder acts on a request, and only if it is due and
+/// addressed to the holder. A request whose scheduled time fell in a pause or is long past is
+/// dropped, because the operator no longer expects it.
 fn hand_over(s: &Sources, lease: &LeaseStatus) -> Option<HandOver> {
     let LeaseStatus::Mine { creates: false, .. } = lease else { return None };
     let paused = s.cluster.is_paused();
@@ -198,7 +200,7 @@ fn time_of(request: &FailoverRequest) -> Option<Timestamp> {
     request.scheduled_at.as_deref()?.parse().ok()
 }
 
-/// The next step towards the wanted synchronous set, while this node leads and writes.
+/// Returns the next step toward the desired synchronous set, if this node is the primary.
 fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<SyncStep> {
     let LeaseStatus::Mine { .. } = lease else { return None };
     let sql = own?.sql.as_ref().filter(|sql| !sql.in_recovery)?;
@@ -206,8 +208,9 @@ fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<Sy
     next_step((&own?.name, s.copy), s.cluster, s.dynamic, sql, &members)
 }
 
-/// A standby leader that lacks WAL which its cluster acknowledged before it was demoted gives way
-/// to a member that has it: the remote can get it from that one only.
+/// Returns a handover if this standby leader lacks WAL that its cluster acknowledged before the
+/// demotion. The candidate is a member that has that WAL, because the remote can get it only from
+/// such a member.
 fn give_way(s: &Sources) -> Option<HandOver> {
     let holds = |facts: &Facts| {
         let sql = facts.sql.as_ref()?;
@@ -223,8 +226,8 @@ fn give_way(s: &Sources) -> Option<HandOver> {
     Some(HandOver { request, candidate: Some(candidate) })
 }
 
-/// The member that is furthest among those that may take over. One whose connection is gone may be
-/// gone itself, however young its facts: nothing is stopped for it.
+/// Returns the most advanced member that may take over. A disconnected member may be down even if
+/// its facts are recent, so the leader is not stopped for it.
 fn successor(
     s: &Sources,
     request: &FailoverRequest,

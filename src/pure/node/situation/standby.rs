@@ -1,4 +1,4 @@
-//! The standby cluster that this is, if it is one, and its remote.
+//! Computes the standby cluster status and its remote.
 use super::{Demotion, Sources, StandbyStatus};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
@@ -6,11 +6,12 @@ use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, standing
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 
-/// The standby section in force, with this node's own inspection of the remote.
+/// Returns the status for the effective `standby_cluster` section, using this node's poll of the
+/// remote.
 pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus {
     let sql = own.and_then(|facts| facts.sql.as_ref());
     let facts = own.and_then(|facts| facts.remote.as_deref());
-    // A server that accepts writes has been promoted, or was never demoted.
+    // A server that accepts writes has been promoted or was never demoted.
     let writes = sql.is_some_and(|sql| !sql.in_recovery);
     let never_followed = s.dynamic.leaves_standby && writes;
     let section = s.dynamic.standby_cluster.as_ref().filter(|_| !never_followed);
@@ -31,7 +32,8 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
             (true, None) => Demotion::Unknown,
             (true, Some(facts)) if facts.accepts_writes == Some(true) => Demotion::Settled,
             (true, Some(facts)) if is_given_up(s, section, facts) => Demotion::Owed,
-            // A remote that does not answer may write: nothing is promoted to step down in order.
+            // An unresponsive remote may accept writes, so no member is promoted just to step down
+            // cleanly.
             (true, Some(facts)) if facts.answered_by.is_none() && has_host => Demotion::Unknown,
             (true, Some(_)) => Demotion::Owed,
         },
@@ -47,9 +49,11 @@ fn remote(s: &Sources, section: &StandbyCluster) -> Remote {
     Remote { source, methods: s.methods.clone() }
 }
 
-/// The section was taken out, and the remote was asked since and accepts no writes, as far as anybody can tell: this
-/// cluster, which never followed it, leads on. A server that is stopped cannot show that it holds the position that an
-/// order names.
+/// Returns true if the demotion was abandoned, so that this cluster, which never followed the
+/// remote, remains a primary cluster. That is the case if the section was removed and a later poll
+/// did not find the remote accepting writes. If the request names a WAL position, the promotion
+/// conditions must be met instead, because a stopped server cannot show that it has reached that
+/// position.
 fn is_given_up(s: &Sources, section: Option<&StandbyCluster>, facts: &RemoteFacts) -> bool {
     let order = s.cluster.standby.as_ref().and_then(|standby| standby.order.as_ref());
     let names_position = order.is_some_and(|order| order.token.is_some());

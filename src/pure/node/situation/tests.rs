@@ -1,4 +1,4 @@
-//! What a situation makes of the facts.
+//! Tests how the situation is computed from the facts.
 use super::*;
 use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
 use crate::cluster::facts::{Phase, RemoteFacts};
@@ -9,7 +9,7 @@ use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 use serde_json::{Value, json};
 
-/// Members a, b and c with ids 1, 2 and 3; `leader` holds the lease.
+/// Returns a cluster of members a, b and c with IDs 1, 2 and 3, in which `leader` holds the lease.
 pub(super) fn cluster(config: Value, leader: Option<RaftId>) -> ClusterState {
     let member = |name: &str, port: u16| Member {
         name: name.into(),
@@ -41,7 +41,7 @@ pub(super) fn facts(id: RaftId, name: &str, tags: Value) -> Facts {
     }
 }
 
-/// The situation of node a, with these tags, while b and c run.
+/// Returns the situation of node a with these tags, while b and c are running.
 pub(super) fn seen_by_a(
     cluster: &ClusterState,
     tags: Value,
@@ -66,7 +66,7 @@ fn seen_by(
     Situation::compute(sources(cluster, (&cluster.dynamic(), &settings), &heard))
 }
 
-/// The sources of node a's situation.
+/// Returns the sources of node a's situation.
 pub(super) fn sources<'a>(
     cluster: &'a ClusterState,
     (dynamic, settings): (&'a Dynamic, &'a PostgresSettings),
@@ -119,7 +119,8 @@ fn only_the_leader_of_a_standby_cluster_follows_the_remote() {
     assert_eq!((own.upstream, own.standby.relation), (None, RemoteRelation::Same));
 }
 
-/// A server that is left running then is ended by its guard, and the watchdog resets the machine.
+/// A server that is left running at that point is killed by its guard, and the watchdog resets the
+/// machine.
 #[test]
 fn a_pause_ends_for_all_or_for_a_leader_that_is_said_to_be_down() {
     let ends = |leader: RaftId, pause: Option<Pause>| {
@@ -133,8 +134,9 @@ fn a_pause_ends_for_all_or_for_a_leader_that_is_said_to_be_down() {
     assert!(ends(1, replaced()) && !ends(2, replaced()), "the others are left as they are");
 }
 
-/// The operator has resumed, and the leader is lost. A standby that its daemon stopped stayed down: the next daemon
-/// starts nothing before the operator has answered for that leader.
+/// The operator has resumed the cluster, but the leader is lost. A standby stopped by its daemon
+/// would stay down, because the next daemon starts nothing until the operator has decided about
+/// that leader.
 /// Spec: PA-53.
 #[test]
 fn a_pause_goes_on_while_its_end_waits_for_a_lost_leader() {
@@ -152,8 +154,8 @@ fn a_pause_goes_on_while_its_end_waits_for_a_lost_leader() {
     assert!(!ends(&[2], &[]) && !ends(&[], &[2]));
 }
 
-/// Data is removed only where the operator's key covers the case: never for a divergence alone
-/// in a standby cluster, where the remote may be the one that went diverged.
+/// Data is removed only if a configuration key covers the case. In a standby cluster, divergence
+/// alone is never sufficient, because the remote may be the side that diverged.
 /// Spec: RW-2, PR-15.
 #[test]
 fn in_a_standby_cluster_diverged_data_is_not_removed() {
@@ -165,7 +167,7 @@ fn in_a_standby_cluster_diverged_data_is_not_removed() {
     assert!(!rules(json!({"standby_cluster": {"host": "r"}})));
 }
 
-/// Promise P4.
+/// Checks promise P4.
 #[test]
 fn data_are_removed_only_where_a_key_says_so() {
     let removes = |settings: &PostgresSettings| {
@@ -212,7 +214,7 @@ fn without_its_section_it_follows_until_it_may_be_promoted() {
     assert!(!paused.standby.may_be_promoted);
 }
 
-/// Its state directory is lost, and it came back under another id: its former id holds the lease.
+/// The node lost its state directory and rejoined under a new ID. Its former ID holds the lease.
 #[test]
 fn nobody_leads_under_our_own_name() {
     let mut cluster = cluster(json!({}), Some(9));
@@ -224,7 +226,7 @@ fn nobody_leads_under_our_own_name() {
     assert_eq!(seen_by_a(&cluster, json!({}), None).lease, theirs);
 }
 
-/// The leader does not stop for a candidate that the arbiter would refuse.
+/// The leader does not shut down for a candidate that the arbiter would refuse.
 /// Spec: SW-3, SW-10.
 #[test]
 fn a_hand_over_goes_to_whom_the_arbiter_takes() {
@@ -263,7 +265,8 @@ fn a_hand_over_goes_to_whom_the_arbiter_takes() {
     }
 }
 
-/// What node a makes of the request in this log, while b could take over.
+/// Returns the switchover that node a derives from the request in `cluster`, while b could take
+/// over.
 fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
     let (mut own, mut b) = (facts(1, "a", json!({})), facts(2, "b", json!({})));
     for known in [&mut own, &mut b] {
@@ -274,7 +277,7 @@ fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
     Situation::compute(sources(cluster, (&dynamic, &settings), &heard)).hand_over
 }
 
-/// It was given while c led, and reached the log after a had taken over.
+/// The request was made while c was the leader, and was committed after a had taken over.
 #[test]
 fn a_request_to_the_leader_before_moves_no_other() {
     let handed = |leader: &str| {
@@ -322,7 +325,8 @@ fn a_node_that_creates_the_cluster_is_not_followed() {
     assert_eq!(seen(2), LeaseStatus::Theirs { leader: None });
 }
 
-/// In a pause the guard has no deadline. The next lease may begin without this node's knowledge.
+/// During a pause the guard has no deadline, and the next lease may be granted without this node's
+/// knowledge.
 /// Spec: PA-40.
 #[test]
 fn a_guard_without_a_deadline_does_not_outlive_its_lease() {
@@ -338,7 +342,7 @@ fn a_guard_without_a_deadline_does_not_outlive_its_lease() {
     assert!(!guarded(3) && guarded(4) && guarded(5), "the log knows of 4");
 }
 
-/// The server of node a with these facts, beside b, which leads.
+/// Returns the local server of node a with these facts, while b is the leader.
 fn server_of(own: &Facts) -> LocalServer {
     let led = cluster(json!({}), Some(2));
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
@@ -364,7 +368,8 @@ fn a_server_of_another_cluster_is_told_from_one_that_does_not_say() {
     assert_eq!((silent.in_recovery, silent.timeline, silent.foreign), (None, 0, false));
 }
 
-/// One that starts is silent; one that refuses our login serves its clients.
+/// A server that is starting does not respond. A server that refuses Surus's login still serves its
+/// clients.
 #[test]
 fn a_server_that_refuses_our_login_accepts_connections() {
     let accepts = |sql: Option<SqlFacts>, sql_failure| {
@@ -374,7 +379,7 @@ fn a_server_that_refuses_our_login_accepts_connections() {
     assert!(!accepts(None, None));
 }
 
-/// Ours may be the best copy that is left.
+/// This node may have the best remaining data.
 #[test]
 fn an_order_to_copy_anew_waits_until_the_leader_writes() {
     let asked = |in_recovery| {
@@ -408,7 +413,7 @@ fn a_lease_is_ours_only_while_its_deadline_is_ahead() {
     assert_eq!(lease(Some(4), Some((5, 50))), ours, "that guard has acted");
 }
 
-/// Its daemon has just come back, or a majority is missing.
+/// The daemon has just restarted, or there is no majority.
 #[test]
 fn a_lease_that_the_log_alone_names_is_awaited() {
     let own = facts(1, "a", json!({}));
@@ -423,7 +428,7 @@ fn a_lease_that_the_log_alone_names_is_awaited() {
     assert!(!is_awaited(Some(2), None) && !is_awaited(None, None));
 }
 
-/// The remote may write: nothing of ours is promoted to step down in order before that is known.
+/// The remote may accept writes. No member is promoted for a clean step-down before that is known.
 #[test]
 fn a_demotion_is_owed_until_the_remote_accepts_writes() {
     let owes = |remote: Option<RemoteFacts>| {
@@ -439,8 +444,8 @@ fn a_demotion_is_owed_until_the_remote_accepts_writes() {
     assert_eq!(owes(remote(Some("r"), Some(false))), Demotion::Owed);
 }
 
-/// The sites were to change places, the leader died before it stepped down, and the other site was lost: no member was
-/// promoted here again, though the operator had ordered it. Promise P7.
+/// The sites were swapping roles, the leader died before it stepped down, and the other site was
+/// lost. A member must be promoted again when the operator requests it (P7).
 #[test]
 fn a_silent_remote_binds_no_member_once_its_section_is_out() {
     let mut cluster = cluster(json!({"standby_cluster": {"host": "r"}}), Some(1));
@@ -458,7 +463,7 @@ fn a_silent_remote_binds_no_member_once_its_section_is_out() {
     assert_eq!(seen(&cluster, 10).demotion, Demotion::Unknown);
 }
 
-/// Only a leader that writes has standbys to wait for.
+/// Only a leader that accepts writes waits for standbys.
 #[test]
 fn the_synchronous_set_is_the_leaders_to_change() {
     let step = |holder, in_recovery, names: &str| {
@@ -480,7 +485,7 @@ fn the_synchronous_set_is_the_leaders_to_change() {
     assert_eq!((step(1, true, ""), step(2, false, "")), ((false, false), (false, false)));
 }
 
-/// Its standby has it, and the remote can get it from there only.
+/// A standby has the missing WAL, and the remote can get it only from that standby.
 #[test]
 fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
     let handed = |own_at, other_at, paused: bool| {
@@ -510,7 +515,7 @@ fn a_standby_leader_that_lacks_what_was_acknowledged_gives_way() {
     assert_eq!(handed(99, 100, true), None, "in a pause nothing happens by itself");
 }
 
-/// Without the operator's script the last leader may not be cut off. Promise P1.
+/// Without the operator's script, the previous leader might not be fenced (P1).
 #[test]
 fn a_pre_promote_in_the_settings_is_known_to_the_node() {
     let led = cluster(json!({}), Some(1));

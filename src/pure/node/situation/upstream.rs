@@ -1,4 +1,5 @@
-//! The server that this node streams from, and those that it could copy.
+//! Chooses the server that this node streams from, and the servers from which it could take a base
+//! backup.
 use std::cmp::Ordering;
 use std::iter;
 
@@ -10,10 +11,11 @@ use crate::operation::{Offer, OfferKind, Remote, Source};
 use crate::postgres::slot::slot_name;
 use crate::postgres::state::PgState;
 
-/// Positions closer than this count as equal: then the less busy one is preferred.
+/// The granularity in bytes at which lag is compared. Among members with equal lag, the less loaded
+/// one is preferred.
 const LAG_STEP_BYTES: u64 = 16 << 20;
 
-/// A member as a server to connect to; the slot is ours on its server.
+/// Returns the member `name` as a source, with this node's replication slot on that server.
 fn source_of(s: &Sources, name: &str) -> Option<Source> {
     let own = s.cluster.name_of(s.own).unwrap_or_default();
     let source = server_of(s, name)?;
@@ -30,8 +32,8 @@ fn replicatefrom(s: &Sources) -> Option<String> {
     s.heard.get(&s.own)?.tags.replicatefrom()
 }
 
-/// True when this member streams from us, by the tags `replicatefrom`: WAL would go round between the two, and nothing
-/// new come in.
+/// Returns true if `member` streams from this node, directly or indirectly, according to the
+/// `replicatefrom` tags. Following it would create a replication cycle that receives no new WAL.
 fn streams_from_us(s: &Sources, member: &str, leader: &str) -> bool {
     let own = s.cluster.name_of(s.own);
     let above = |name: &String| s.heard.values().find(|f| f.name == *name)?.tags.replicatefrom();
@@ -55,7 +57,8 @@ pub(super) fn upstream(
         LeaseStatus::Nobody => None,
         LeaseStatus::Theirs { leader } => {
             let leader = leader.as_deref()?;
-            // A standby of a member that was promoted by hand leaves the leader's history with it.
+            // A standby of a manually promoted member would diverge from the leader's history along
+            // with it.
             let replicates = |f: &Facts| {
                 f.state == PgState::Running && f.sql.as_ref().is_none_or(|sql| sql.in_recovery)
             };
@@ -69,9 +72,9 @@ pub(super) fn upstream(
     }
 }
 
-/// The leader's timeline, when it is newer than ours, or the leader was rewound to it, and we do not stream. A
-/// replica may have compared itself with its leader before that, and hold more than it has: such a
-/// replica never streams, and has to be compared again.
+/// Returns the leader's timeline if this node is not streaming and that timeline is newer than its
+/// own, or the leader was rewound to it. A replica that was compared with its leader before the
+/// change may have more WAL than the leader. It would never stream, so it must be compared again.
 pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let leader = leader(s, lease)?;
     let lead = leader.sql.as_ref()?;
@@ -85,7 +88,8 @@ pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<
     (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
 }
 
-/// True where this leader of a standby cluster never gets the timeline: the remote writes on an older one.
+/// Returns true if this standby leader will never receive `timeline`, because the remote writes on
+/// an older one.
 fn remote_lacks(s: &Sources, leader: &Facts, timeline: u32) -> bool {
     let polled = (leader.remote.as_deref(), s.cluster.system_identifier());
     let section = s.dynamic.standby_cluster.as_ref();
@@ -97,9 +101,9 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
     s.heard.values().copied().find(|f| f.name == *leader)
 }
 
-/// The leader's timeline, once we have replayed more of an older one than it took over. A replica that
-/// is late replays all that it has received, also what the leader never had: compared before it got
-/// that far, it had not diverged yet.
+/// Returns the leader's timeline once this node has replayed an older timeline past the leader's
+/// switch point. A lagging replica replays all WAL that it has received, including WAL that the
+/// leader never had. A comparison made before it got that far would not have found a divergence.
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let newest = timeline_behind_since(s, lease)?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
@@ -108,15 +112,15 @@ pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option
     timelines.kept(at.0, at.1).is_some_and(|kept| kept != at).then_some(newest)
 }
 
-/// Members that run, best first: those tagged `clonefrom`, then the leader, then all others; within
-/// each by timeline, lag and load.
+/// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then
+/// the leader, then all other members. Each group is ordered by timeline, lag and load.
 pub(super) fn clone_offers(
     s: &Sources,
     lease: &LeaseStatus,
     upstream: &Option<Source>,
 ) -> Vec<Offer> {
     if matches!(lease, LeaseStatus::Mine { .. }) {
-        // The leader of a standby cluster has only the remote to copy from.
+        // A standby leader can copy only from the remote.
         let remote = upstream.clone().map(|source| Offer { source, kind: OfferKind::Leader });
         return remote.into_iter().collect();
     }
@@ -133,7 +137,7 @@ pub(super) fn clone_offers(
         .filter(|f| leader != Some(f.name.as_str()))
         .filter_map(|f| {
             let sql = f.sql.as_ref().filter(|sql| sql.in_recovery)?;
-            // A copy of one that has lost its way to the leader would not find it either.
+            // A copy of a replica that can no longer follow the leader could not follow it either.
             let replicates = sql.replication_state.is_some();
             let tagged = replicates && f.tags.clonefrom() && sql.timeline >= newest;
             let kind = if tagged { OfferKind::CloneFrom } else { OfferKind::Member };
@@ -144,7 +148,7 @@ pub(super) fn clone_offers(
             Some(((place, timeline, lag, load(s, f), f.name.as_str()), Offer { source, kind }))
         })
         .collect();
-    // As a rule it is the upstream, too.
+    // The leader is usually also the upstream.
     let known = |name: &str| upstream.as_ref().filter(|known| known.member == name).cloned();
     if let Some(source) = leader.and_then(|name| known(name).or_else(|| source_of(s, name))) {
         let key = (1, std::cmp::Reverse(0), 0, 0, "");
@@ -154,7 +158,8 @@ pub(super) fn clone_offers(
     ranked.into_iter().map(|(_, offer)| offer).collect()
 }
 
-/// The number of connections that it serves already: streams, and builds that copy from it.
+/// Returns the number of connections that `member` already serves: replication streams, and builds
+/// that copy from it.
 fn load(s: &Sources, member: &Facts) -> usize {
     let builds = |f: &&&Facts| f.build.as_ref().is_some_and(|b| b.source == member.name);
     let copies = s.heard.values().filter(|f| f.raft_id != s.own).filter(builds).count();

@@ -15,7 +15,7 @@ fn sql(in_recovery: bool, slots: &[Slot]) -> SqlFacts {
     SqlFacts { in_recovery, receive_lsn, replay_lsn, redo_lsn, slots, ..SqlFacts::default() }
 }
 
-/// The slots of a node from which n2 was not heard.
+/// Returns the slots of a node that has not received a report from n2.
 fn without_n2(own: RaftId, slots: &[Slot]) -> Slots {
     let silent = [2].into();
     found(ClusterState::default(), own, false, true, slots, &silent).expect("it has some")
@@ -28,12 +28,13 @@ fn the_slot_of_a_silent_member_is_left_to_its_time() {
     assert!(left.kept.contains(&"n2".to_owned()) && left.unclaimed == ["n2"]);
     let dropped = without_n2(1, &[]);
     assert!(!dropped.steps.iter().any(|(name, _)| name == "n2"), "{dropped:?}");
-    // The leader's facts name n2.
+    // The leader's facts still list the slot of n2.
     let follows = without_n2(3, &[slot("n2", 50)]);
     assert!(follows.kept.contains(&"n2".to_owned()) && follows.unclaimed.is_empty());
 }
 
-/// It has lost its state directory: until its former id is removed, the log has it twice.
+/// The member has lost its state directory, so the Raft log lists it twice until its former ID is
+/// removed.
 #[test]
 fn a_member_that_is_back_under_another_id_keeps_its_slot() {
     let former = Member { name: "n2".into(), ..Member::default() };
@@ -42,7 +43,8 @@ fn a_member_that_is_back_under_another_id_keeps_its_slot() {
     assert_eq!(found.expect("it leads").unclaimed, [""; 0]);
 }
 
-/// Five members that n1 leads; n4 streams from n3, and n5 from an archive. Each has 90.
+/// Returns the slots of one of five members led by n1. n4 streams from n3, n5 reads an archive, and
+/// every member is at LSN 90.
 fn slots(own: RaftId, never_leads: bool, is_heard: bool, slots: &[Slot]) -> Option<Slots> {
     slots_in(ClusterState::default(), own, never_leads, is_heard, slots)
 }
@@ -103,7 +105,7 @@ fn a_leader_keeps_what_others_lack_and_nothing_for_itself() {
     assert_eq!(slots(1, false, true, &[streams]).expect("it leads").idle, [""; 0]);
 }
 
-/// A standby cluster's leader is the source of its members' WAL, in recovery or not.
+/// A standby leader is the WAL source of its members, even though it is in recovery.
 #[test]
 fn only_a_holder_of_the_lease_keeps_slots_as_a_leader() {
     let made = |holds_lease, in_recovery, dynamic: serde_json::Value| {
@@ -155,7 +157,8 @@ fn a_replica_follows_the_leaders_slots() {
     assert_eq!(slots(2, false, false, &own).expect("a replica").steps, [], "nobody leads");
 }
 
-/// The leader's slot of n3 stands at 80, that of n4 at 39; our restartpoint is at 40.
+/// On the leader, the slot of n3 is at 80 and the slot of n4 is at 39. This node's restartpoint is
+/// at 40.
 /// Spec: SL-6.
 #[test]
 fn a_slot_of_an_earlier_lead_keeps_no_deleted_rows() {
@@ -171,7 +174,7 @@ fn a_slot_of_an_earlier_lead_keeps_no_deleted_rows() {
     assert_eq!(remade(&[old("n4", 30)]), [""; 0], "it is away, and only this one holds its WAL");
 }
 
-/// What it held for the others would be held for ever.
+/// WAL retained for any other member would never be released.
 /// Spec: SL-2.
 #[test]
 fn who_never_leads_keeps_slots_for_its_own_standbys() {

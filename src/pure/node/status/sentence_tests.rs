@@ -1,4 +1,4 @@
-//! The one sentence of a cycle, for each condition that has words of its own.
+//! Tests the status message for each condition that has a specific text.
 use super::*;
 use crate::cluster::state::{Initialize, InitializeFailure, Lease, Member, Purpose};
 use crate::postgres::wal::lsn::Lsn;
@@ -9,7 +9,8 @@ fn seen(state: State, cluster: &ClusterState) -> Seen<'_> {
     super::tests::seen(state, cluster, &UNKNOWN)
 }
 
-/// The sentence of n1 while n2 leads, or while there is no leader where `is_led` is false.
+/// Returns the status message of n1 while n2 is the leader, or while there is no leader if `is_led`
+/// is false.
 fn said(is_led: bool, state: State, bend: impl FnOnce(&mut Seen)) -> String {
     let members = [(2, Member { name: "n2".into(), ..Member::default() })].into();
     let lease = is_led.then(|| Lease::new(2, 1, 2_000, Purpose::Lead));

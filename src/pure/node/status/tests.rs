@@ -41,7 +41,8 @@ fn who_may_not_lead_says_so_while_nobody_does() {
     assert_eq!(waits(false), "following; nobody leads");
 }
 
-/// An operator who starts one node alone and waits for its leader finds the reason in the log.
+/// An operator who starts a single node and waits for it to become leader finds the reason in the
+/// log.
 #[test]
 fn a_node_outside_every_cluster_says_what_it_waits_for() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);

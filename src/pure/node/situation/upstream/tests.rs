@@ -1,4 +1,4 @@
-//! The upstream of a replica, and the servers that it could copy.
+//! Tests the choice of a replica's upstream and base backup sources.
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ fn upstream(cluster: &ClusterState, tags: Value) -> Option<String> {
     seen_by_a(cluster, tags, None).upstream.map(|source| source.member)
 }
 
-/// Found on real servers: a replica went on pointing at a member that had died.
+/// A replica must not keep pointing at a member that has died.
 #[test]
 fn a_silent_replicatefrom_gives_way_to_the_leader() {
     let led = cluster(json!({}), Some(2));
@@ -35,7 +35,7 @@ fn a_silent_replicatefrom_gives_way_to_the_leader() {
     assert_eq!(follows(vec![3]), (Some(String::from("b")), 1));
 }
 
-/// In a pause the member from which another one streams may be promoted past Surus.
+/// During a pause, the member from which another member streams may be promoted outside Surus.
 #[test]
 fn a_replicatefrom_promoted_by_hand_gives_way_to_the_leader() {
     let led = cluster(json!({}), Some(2));
@@ -50,7 +50,7 @@ fn a_replicatefrom_promoted_by_hand_gives_way_to_the_leader() {
     }
 }
 
-/// Each followed the other, and neither got anything from the leader.
+/// If each member followed the other, neither would receive WAL from the leader.
 #[test]
 fn members_that_name_each_other_follow_the_leader() {
     let led = cluster(json!({}), Some(2));
@@ -80,7 +80,7 @@ fn tags_choose_whom_a_replica_follows() {
     assert_eq!(offers[0].source.member, "b", "it is copied all the same");
 }
 
-/// The lease of a member without a row names no leader: no upstream is made up for it.
+/// A lease whose holder has no member record names no leader, so no upstream is derived from it.
 /// Spec: SC-23.
 #[test]
 fn a_leader_that_nobody_knows_is_followed_by_nobody() {
@@ -91,8 +91,8 @@ fn a_leader_that_nobody_knows_is_followed_by_nobody() {
     assert_eq!(replicates.upstream, None);
 }
 
-/// A replica that is late was compared before it had replayed what its leader never had, and waited for
-/// ever.
+/// A lagging replica that was compared before it replayed WAL that its leader never had would
+/// otherwise wait forever.
 #[test]
 fn who_has_replayed_past_the_switch_has_diverged() {
     let led = cluster(json!({}), Some(2));
@@ -119,7 +119,8 @@ fn who_has_replayed_past_the_switch_has_diverged() {
     assert_eq!(found(501, Some("streaming")), (None, None));
 }
 
-/// Compared before that, it had not diverged, and would never stream again.
+/// The replica had not diverged when it was compared before the rewind, and would never stream
+/// again.
 #[test]
 fn who_has_more_than_a_leader_that_was_rewound_is_behind_it() {
     let led = cluster(json!({"standby_cluster": {"host": "r"}}), Some(2));
@@ -135,7 +136,7 @@ fn who_has_more_than_a_leader_that_was_rewound_is_behind_it() {
     assert_eq!((found(5), found(4)), (None, Some(4)), "it still gets ours, or never does");
 }
 
-/// A node copies neither from itself nor from a member that does not run.
+/// A node copies neither from itself nor from a member that is not running.
 #[test]
 fn replicas_that_run_are_offered_after_the_leader() {
     let led = cluster(json!({}), Some(2));
@@ -151,7 +152,7 @@ fn replicas_that_run_are_offered_after_the_leader() {
     assert_eq!(offered(PgState::Starting), ["b"]);
 }
 
-/// Each stream and each copy takes its part of a server's network.
+/// Each stream and each base backup uses part of a server's network bandwidth.
 #[test]
 fn of_equal_members_the_one_with_less_to_do_is_copied() {
     let cluster = cluster(json!({}), None);
@@ -186,7 +187,7 @@ fn a_replica_streams_by_its_own_slot_unless_none_are_used() {
     assert_eq!((seen.cluster.config_version, seen.timeline_behind_since), (9, None));
 }
 
-/// The remote has none of that name then, and PostgreSQL would not stream.
+/// If slots are disabled, the remote has no slot of that name, and PostgreSQL would not stream.
 #[test]
 fn a_standby_leader_names_its_slot_unless_none_are_used() {
     let section = json!({"host": "r", "primary_slot_name": "site"});
