@@ -1,7 +1,7 @@
-//! Every operation of a node on the world, and every report of one.
+//! The operations that a node can perform on its environment, and their reports.
 //!
-//! An operation is plain data. A flow imports no other flow: it runs one by a [`Operation::Run`]
-//! with a [`FlowInput`].
+//! An operation is plain data. A flow never imports another flow, but runs it through
+//! [`Operation::Run`] with a [`FlowInput`].
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Millis;
@@ -14,169 +14,183 @@ mod report;
 pub use flow_input::{FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
 
-/// Limit in ms for [`Operation::GiveUpVote`]. The arbiter may be lost meanwhile, and the election of the next one takes
-/// up to 5 s: a node that stops with its vote may take the majority along.
+/// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost in the meantime, and
+/// electing the next one takes up to 5 s. A node that stops while it is still a voter may cost the
+/// cluster its majority.
 pub const VOTE_MS_MAX: Millis = 10_000;
 
-/// Something to do in the world. Each operation is idempotent: after a crash it is begun again.
+/// An action on the node's environment. Every operation is idempotent, because it is restarted
+/// after a crash.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Inspect the data directory and its postmaster; end the programs that an earlier life left
-    /// running.
+    /// Inspects the data directory and its postmaster, and terminates external commands that an
+    /// earlier daemon run left running.
     InspectNode,
-    /// Empty the data directory, if the permission covers its content. What was put in the place of our
-    /// leftovers while no daemon ran is moved aside.
+    /// Empties the data directory if the permission covers its contents. Data that replaced this
+    /// node's incomplete copy while no daemon was running is moved aside instead.
     ClearDataDirectory {
-        /// The reason why the content may go.
+        /// The reason why the contents may be deleted.
         permission: WipePermission,
     },
-    /// Rename the data directory to `<data_dir>.<suffix>`, with a number where that exists. Its
-    /// content is kept; of attempts to create a cluster (`failed`) only the first few are, and what none
-    /// of them has left stays in its place.
+    /// Renames the data directory to `<data_dir>.<suffix>`, adding a number if that name exists.
+    /// The contents are kept. For failed attempts to create a cluster (`failed`), only the first
+    /// few directories are kept, and data that no such attempt created stays in place.
     MoveDataDirectoryAside {
-        /// The end of the new name: `failed`, `failed_bootstrap` or `diverged`.
+        /// The suffix of the new name: `failed`, `failed_bootstrap` or `diverged`.
         suffix: String,
     },
-    /// Create the first data, by initdb or by the custom bootstrap method of this name.
+    /// Creates the initial data with initdb or with the named custom bootstrap method.
     CreateCluster {
-        /// `initdb`, or the name of a section below `bootstrap`.
+        /// `initdb`, or the name of a section under `bootstrap`.
         method: String,
     },
-    /// Check that a custom method left a whole cluster of our version, with all that a start needs.
+    /// Checks that a custom method produced a complete cluster of the expected version, with
+    /// everything needed to start it.
     VerifyRestored {
-        /// Name of the method.
+        /// The name of the method.
         method: String,
     },
-    /// Wait until a restored cluster is out of recovery; shows its progress.
+    /// Waits until a restored cluster has left recovery, and reports its progress meanwhile.
     AwaitRecovery,
-    /// Compare the end of recovery with the target that the operator set.
+    /// Compares the end of recovery with the configured recovery target.
     CheckTarget,
-    /// Give the superuser the file's name and password, by a connection that needs none.
+    /// Sets the superuser's name and password from the configuration, using a connection that needs
+    /// no password.
     CreateSuperuser,
-    /// Mark the creation as complete: the directory counts as whole from here on.
+    /// Marks the creation as finished. From then on the data directory is considered complete.
     SealCluster,
-    /// Write configuration files and start; done when it accepts connections.
+    /// Writes the configuration files and starts PostgreSQL. Completes when the server accepts
+    /// connections.
     StartPostgres {
         /// The role to start in.
         start_as: StartAs,
     },
-    /// Stop PostgreSQL; done when no process of this data directory is left. Reports the shutdown
-    /// checkpoint where there is one.
+    /// Stops PostgreSQL. Completes when no process uses the data directory any more. Reports the
+    /// shutdown checkpoint if there is one.
     StopPostgres {
-        /// The shutdown to begin with.
+        /// The initial shutdown mode.
         mode: StopMode,
     },
-    /// Leave recovery and begin a new timeline; done when writes are possible. Reports that
-    /// timeline. A node that has led under the same lease stays as it is, and reports that: another
-    /// leader may have used the reserved number, and the log may count on standbys that it has named.
+    /// Leaves recovery and starts a new timeline, which it reports. Completes when the server
+    /// accepts writes.
+    ///
+    /// A node that has already been the leader under the same lease is left unchanged and reports
+    /// that instead. Another leader may have used the reserved timeline, and the Raft log may rely
+    /// on standbys that it named.
     Promote {
-        /// The lowest number it may have, reserved with the grant; 0: the next one.
+        /// The lowest acceptable timeline ID, reserved with the grant, or 0 for the next timeline.
         timeline: u32,
     },
-    /// Write a checkpoint, so that a stop after it is short. Reports its position.
+    /// Performs a checkpoint so that a subsequent shutdown is short. Reports its position.
     Checkpoint,
-    /// Create the replication and rewind roles, where they are missing.
+    /// Creates the replication and rewind roles if they are missing.
     CreateRoles,
-    /// Run the operator's `post_bootstrap` in the new cluster.
+    /// Runs the operator's `post_bootstrap` script in the new cluster.
     RunPostBootstrap,
-    /// Run the operator's `pre_promote`; its failure prevents the promotion.
+    /// Runs the operator's `pre_promote` script. Its failure prevents the promotion.
     RunPrePromote,
-    /// Can this replica method run, and is the source of this cluster? Changes nothing.
+    /// Checks that this replica method can run and that the source belongs to this cluster. Changes
+    /// nothing.
     CheckMethod {
-        /// Name of the method.
+        /// The name of the method.
         method: String,
-        /// The server to copy from; `None`: the method needs none.
+        /// The server to copy from, or `None` if the method needs none.
         source: Option<Source>,
     },
-    /// Fill the data directory by one replica method from one source.
+    /// Populates the data directory from one source, using one replica method.
     CopyCluster {
-        /// Name of the method.
+        /// The name of the method.
         method: String,
-        /// The server to copy from; `None`: the method needs none.
+        /// The server to copy from, or `None` if the method needs none.
         source: Option<Source>,
-        /// The method uses the data that is there; else the directory is emptied first.
+        /// Whether the method uses the existing data. Otherwise the directory is emptied first.
         keep_data: bool,
     },
-    /// Check that the copied data is a cluster, of this identity and of the binaries' version.
-    /// Reports its identity.
+    /// Checks that the copied data is a cluster with this system identifier and the version of the
+    /// binaries. Reports its system identifier.
     VerifyCopy {
-        /// The identity that it must have, decimal digits; `None`: that of the replicated state, if
-        /// it has one.
+        /// The required system identifier, in decimal. With `None`, the identifier in the
+        /// replicated state is required, if there is one.
         system_identifier: Option<String>,
     },
-    /// Wait until the copy streams.
+    /// Waits until the new replica is streaming.
     WatchReplay,
-    /// Find out whether a copy is to blame that PostgreSQL does not run on it. Each end of PostgreSQL
-    /// is judged once: asked again, the copy is not to blame for it.
+    /// Determines whether the copied data is the reason why PostgreSQL does not run. Each
+    /// PostgreSQL exit is evaluated once, so a repeated examination does not attribute the same
+    /// exit to the data again.
     ExamineCopy,
-    /// Compare our WAL with the history of the source. Where it has diverged, the log is given the
-    /// number of commits that the source lacks.
+    /// Compares the local WAL with the history of the source. If it has diverged, the number of
+    /// commits that the source lacks is recorded in the log.
     CheckDivergence {
         /// The leader, or the remote of a standby cluster.
         source: Source,
     },
-    /// Run pg_rewind against the source, on a stopped server. The report is `Diverged` as long as it cannot be
-    /// tried: the data is as it was.
+    /// Runs pg_rewind against the source while the server is stopped. If pg_rewind cannot be
+    /// attempted, the report is `Diverged` and the data is unchanged.
     Rewind {
-        /// The server to become like.
+        /// The server to synchronize with.
         source: Source,
     },
-    /// Follow another upstream, by a reload where PostgreSQL allows it, else by a restart.
+    /// Changes the upstream, with a reload if PostgreSQL allows it and otherwise with a restart.
     PointUpstream {
-        /// The new upstream; `None`: follow none.
+        /// The new upstream, or `None` to follow no server.
         source: Option<Source>,
     },
-    /// Follow no upstream from now on. Done when nothing is received any more, and the position that this
-    /// node publishes covers all that it has confirmed; refused where no standby runs.
+    /// Stops following any upstream. Completes when no more WAL is received and this node's
+    /// published position covers everything that it has acknowledged. Fails if no standby is
+    /// running.
     StopStreaming,
-    /// Start (or find) the guard for this lease; done when it runs and has a deadline ahead.
+    /// Starts or finds the guard for this lease. Completes when the guard is running with a
+    /// deadline in the future.
     ArmGuard {
-        /// Number of the lease.
+        /// The epoch of the lease.
         epoch: u64,
     },
-    /// End the guard; refused while PostgreSQL here could still write.
+    /// Terminates the guard. Fails while the local PostgreSQL could still accept writes.
     DisarmGuard,
-    /// Put a command into the log; done when it was applied, failed when it was refused.
+    /// Proposes a command to the Raft log. Completes when the command is applied, and fails if it
+    /// is refused.
     Propose {
-        /// The command; its expectations make a repetition harmless.
+        /// The command. Its preconditions make a repetition harmless.
         command: Command,
     },
-    /// Wait until a member that may lead has received all WAL up to this position. Unbounded: the
-    /// flow's delay ends it.
+    /// Waits until a member that may become leader has received all WAL up to this position. It has
+    /// no timeout other than the flow's delay.
     AwaitReceived {
-        /// Name of the member; `None`: any.
+        /// The name of the member, or `None` for any member.
         member: Option<String>,
         /// The timeline of the position.
         timeline: u32,
-        /// Position of the shutdown checkpoint.
+        /// The LSN of the shutdown checkpoint.
         lsn: Lsn,
     },
-    /// Set synchronous_standby_names, and wait until it is in force.
+    /// Sets synchronous_standby_names and waits until the value is in effect.
     SetSynchronousStandbyNames {
-        /// The new value; empty: commits wait for no standby.
+        /// The new value. If it is empty, commits wait for no standby.
         value: String,
     },
-    /// Wait until commits do not wait for this standby, because its leader has taken it out of the
-    /// synchronous set. Unbounded: the flow's delay ends it.
+    /// Waits until the leader has removed this standby from the synchronous set, so that commits no
+    /// longer wait for it. It has no timeout other than the flow's delay.
     LeaveSynchronousSet,
-    /// Run archive_command for the WAL file that holds the shutdown checkpoint: PostgreSQL itself
-    /// does not archive it.
+    /// Runs archive_command for the WAL file that contains the shutdown checkpoint, which
+    /// PostgreSQL does not archive itself.
     ShipWal {
         /// The timeline of the file.
         timeline: u32,
-        /// Position of the shutdown checkpoint.
+        /// The LSN of the shutdown checkpoint.
         lsn: Lsn,
     },
-    /// Give up the vote (never the last one) before an orderly stop.
+    /// Gives up this node's vote before a clean shutdown, unless it is the last voter.
     GiveUpVote,
-    /// Run another flow to its end.
+    /// Runs another flow to completion.
     Run(FlowInput),
-    /// Wait until the candidate of a switchover can take over quickly, and report its name. Fails
-    /// if waiting cannot help. Unbounded: the flow's delay ends it.
+    /// Waits until the switchover candidate can take over quickly, and reports its name. Fails if
+    /// waiting cannot help. It has no timeout other than the flow's delay.
     AwaitReady {
-        /// Name of the preferred member; `None`: any.
+        /// The name of the preferred member, or `None` for any member.
         member: Option<String>,
-        /// Timeline and position of the checkpoint before the stop; `None`: the checkpoint failed.
+        /// The timeline and LSN of the checkpoint before the shutdown, or `None` if the checkpoint
+        /// failed.
         checkpoint: Option<(u32, Lsn)>,
     },
 }
@@ -184,17 +198,17 @@ pub enum Operation {
 /// The role in which PostgreSQL is started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StartAs {
-    /// Accepts writes; only under the armed guard of this lease.
+    /// Accepts writes. This requires a guard that is armed for this lease.
     Primary { epoch: u64 },
-    /// In recovery, streaming from the source; without one it waits for an upstream.
+    /// In recovery, streaming from the source. Without a source, the server waits for an upstream.
     Standby { source: Option<Source> },
-    /// As restored by this custom bootstrap method, on its way to its target. It ends as a primary,
-    /// so it is started only under the armed guard of this lease. Done when the postmaster runs,
-    /// not when recovery ends.
+    /// Recovering to its target after a restore by this custom bootstrap method. The server ends up
+    /// as a primary, so this requires a guard that is armed for this lease. The start completes
+    /// when the postmaster is running, not when recovery ends.
     Restored { epoch: u64, method: String },
 }
 
-/// PostgreSQL's ways of shutting down.
+/// PostgreSQL's shutdown modes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopMode {
@@ -205,40 +219,40 @@ pub enum StopMode {
 /// A server to copy or stream from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// Name of the member, or `remote HOST:PORT`.
+    /// The name of the member, or `remote HOST:PORT`.
     pub member: String,
-    /// Its host, or several with commas for a remote.
+    /// The host. For a remote, this may be a comma-separated list.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: u16,
-    /// The slot on the source that keeps WAL for us; `None`: slots are not used.
+    /// The slot on the source that retains WAL for this node, or `None` if slots are not used.
     pub slot: Option<String>,
 }
 
-/// A server that a copy can be made from.
+/// A server from which a base backup can be taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
     /// The server.
     pub source: Source,
-    /// Its role, by which a build prefers or avoids it.
+    /// The server's role, which determines whether a build prefers or avoids it.
     pub kind: OfferKind,
 }
 
-/// The role of a server that can be copied.
+/// The role of a base backup source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OfferKind {
     /// Tagged `clonefrom`.
     CloneFrom,
     Leader,
-    /// Any other healthy member: copied only where the operator named it, or no member leads.
+    /// Any other healthy member. It is used only if the operator named it or there is no leader.
     Member,
 }
 
-/// Beginning of the name of a source that is not a member; no member's name has a space.
+/// The name prefix of a source that is not a member. Member names never contain a space.
 const REMOTE: &str = "remote ";
 
 impl Source {
-    /// The cluster at this address, which a standby cluster follows.
+    /// Returns the source for the remote cluster at this address, which a standby cluster follows.
     pub fn remote(host: &str, port: u16, slot: Option<String>) -> Source {
         Source { member: format!("{REMOTE}{host}:{port}"), host: host.to_string(), port, slot }
     }
@@ -252,23 +266,24 @@ impl Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Remote {
-    /// The server to stream from; `None`: WAL comes from the archive alone.
+    /// The server to stream from, or `None` if WAL comes only from the archive.
     pub source: Option<Source>,
-    /// The methods to make a replica in a standby cluster, in order.
+    /// The replica creation methods of the standby cluster, in order.
     pub methods: Vec<Method>,
 }
 
-/// Name of a person's order for a new copy, in [`WipePermission::Operator`].
+/// The name of an operator's reinitialization request in [`WipePermission::Operator`].
 pub const REINITIALIZE: &str = "reinitialize";
 
 /// The reason why a data directory may be removed (promise P4).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WipePermission {
-    /// It is empty or holds only an unfinished copy of our own making.
+    /// The directory is empty or contains only an incomplete copy made by this node.
     OwnLeftovers,
-    /// The operator ordered it by this name (`reinitialize`, or a key remove_data_directory_*).
+    /// The operator authorized the removal under this name (`reinitialize`, or a
+    /// remove_data_directory_* key).
     Operator { what: String },
-    /// A leader of the same identity, under this lease, is ahead of it. No flow of this version
-    /// orders it.
+    /// A leader with the same system identifier is ahead of this data under the given lease. No
+    /// flow of this version uses this variant.
     NewerCopyElsewhere { leader: String, epoch: u64 },
 }

@@ -1,89 +1,90 @@
-//! The plain data that flows begin from, for the state whose work is another flow.
+//! The inputs from which child flows start, for states whose operation is another flow.
 use serde::{Deserialize, Serialize};
 
 use super::{Remote, Source, StartAs, StopMode, WipePermission};
 
-/// The plain data that another flow begins from.
+/// The input from which a child flow starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FlowInput {
-    /// Create the cluster, or adopt the data that is here.
+    /// Creates the cluster, or adopts the existing data.
     ClusterInit {
-        /// The lease that was granted for it.
+        /// The epoch of the lease granted for the creation.
         epoch: u64,
-        /// Data is here already: it is adopted.
+        /// Whether data already exists, which is then adopted.
         has_data: bool,
-        /// A PostgreSQL that Surus did not start runs on that data.
+        /// Whether a PostgreSQL server that Surus did not start is running on that data.
         runs: bool,
-        /// The remote to begin as a copy of; `None`: a primary cluster.
+        /// The remote server to initialize from, or `None` for a primary cluster.
         remote: Option<Remote>,
     },
-    /// Create the first data of a primary cluster, and start it.
+    /// Creates the initial data of a primary cluster and starts it.
     Bootstrap {
-        /// The lease that was granted for it.
+        /// The epoch of the lease granted for the creation.
         epoch: u64,
     },
-    /// Fill the data directory with a copy, and start it as a standby.
+    /// Populates the data directory with a base backup and starts it as a standby.
     ReplicaBuild {
         /// The permission to empty the data directory.
         permission: WipePermission,
-        /// The configured methods, in order; empty: `basebackup`.
+        /// The configured methods, in order. An empty list means `basebackup`.
         methods: Vec<Method>,
-        /// The operator's order; all defaults without one.
+        /// The options of the operator's reinitialization request, or the defaults if there is
+        /// none.
         reinit: ReinitOptions,
-        /// The cluster begins with this copy, which another member could make as well.
+        /// Whether this build creates the cluster, which another member could do instead.
         #[serde(default)]
         creates: bool,
     },
-    /// Start a stopped copy as a standby; rewind it first if it has diverged.
+    /// Starts a stopped server as a standby, rewinding it first if it has diverged.
     Rejoin {
         /// The server to follow.
         source: Source,
         /// The settings for diverged data.
         rules: RejoinRules,
     },
-    /// Make this server the primary.
+    /// Promotes this server to primary.
     Promote {
-        /// The lease under which it leads.
+        /// The epoch of the lease under which the server becomes the primary.
         epoch: u64,
-        /// `pre_promote` is set.
+        /// Whether `pre_promote` is set.
         pre_promote: bool,
-        /// PostgreSQL does not run yet.
+        /// Whether PostgreSQL must be started first.
         start_needed: bool,
-        /// The lowest number of the new timeline; 0: the next one.
+        /// The lowest acceptable ID of the new timeline, or 0 for the next timeline.
         #[serde(default)]
         set_aside: u32,
     },
-    /// Stop PostgreSQL, and give the lease back.
+    /// Stops PostgreSQL and releases the lease.
     Demote {
-        /// The shutdown to begin with.
+        /// The initial shutdown mode.
         mode: StopMode,
-        /// The lease to give back; `None`: it is over, or stays here.
+        /// The lease to release, or `None` if it has expired or this node keeps it.
         release: Option<Release>,
     },
-    /// Stop the leader, so that another member takes over.
+    /// Stops the leader so that another member takes over.
     Switchover {
-        /// The lease that is handed over.
+        /// The epoch of the lease that is handed over.
         epoch: u64,
-        /// The member that takes over; `None`: the arbiter chooses.
+        /// The member that takes over, or `None` if the arbiter chooses.
         candidate: Option<String>,
     },
-    /// Stop and start PostgreSQL, or start it after a crash.
+    /// Restarts PostgreSQL, or starts it after a crash.
     Restart {
         /// The role to start in.
         start_as: StartAs,
-        /// PostgreSQL ended by itself: there is nothing to stop.
+        /// Whether PostgreSQL exited unexpectedly, so that there is nothing to stop.
         crashed: bool,
     },
-    /// Lead a standby cluster.
+    /// Runs this node as the leader of a standby cluster.
     StandbyLeader {
-        /// The lease under which this node leads.
+        /// The epoch of the lease under which this node is the leader.
         epoch: u64,
         /// The remote to follow.
         remote: Remote,
     },
-    /// Stop a leader whose cluster follows another one from now on.
+    /// Stops a leader whose cluster is becoming a standby cluster.
     StepDown {
-        /// The lease of that leader.
+        /// The epoch of the leader's lease.
         epoch: u64,
     },
 }
@@ -91,55 +92,55 @@ pub enum FlowInput {
 /// The release of a lease after a demotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// Number of the lease.
+    /// The epoch of the lease.
     pub epoch: u64,
-    /// The reason, in a few words.
+    /// A short description of the reason.
     pub reason: String,
-    /// The member that shall lead next; `None`: the best one.
+    /// The member that should become the next leader, or `None` for the best candidate.
     pub hand_over_to: Option<String>,
 }
 
-/// One replica method and what the flow must know about it.
+/// The properties of a replica creation method that the flow needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Method {
-    /// `basebackup`, or the name of its section.
+    /// `basebackup`, or the name of the method's configuration section.
     pub name: String,
-    /// The method uses the data that is there; else the directory is emptied first.
+    /// Whether the method uses the existing data. Otherwise the directory is emptied first.
     pub keep_data: bool,
-    /// The method can run while there is no leader.
+    /// Whether the method can run while there is no leader.
     pub no_leader: bool,
 }
 
-/// The operator's order for a new copy; each option that is absent is as configured.
+/// The options of a reinitialization request. An absent option takes its configured value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReinitOptions {
-    /// Copy from the leader by `basebackup`.
+    /// Whether to copy from the leader with `basebackup`.
     #[serde(default)]
     pub from_leader: bool,
-    /// Only this method; `None`: all that are configured.
+    /// The only method to use, or `None` for all configured methods.
     #[serde(default)]
     pub method: Option<String>,
-    /// Only from this member; `None`: any suitable one.
+    /// The only member to copy from, or `None` for any suitable member.
     #[serde(default)]
     pub source: Option<String>,
-    /// Overrides `keep_data` of the methods; `None`: as configured.
+    /// An override for the methods' `keep_data`, or `None` for the configured value.
     #[serde(default)]
     pub keep_data: Option<bool>,
 }
 
-/// The operator's settings for a node's return to its cluster.
+/// The settings that control how a node rejoins its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejoinRules {
-    /// Diverged data is repaired by pg_rewind.
+    /// Whether diverged data is repaired with pg_rewind.
     pub use_pg_rewind: bool,
-    /// Data that pg_rewind could not repair may be removed.
+    /// Whether data that pg_rewind could not repair may be removed.
     pub remove_on_rewind_failure: bool,
-    /// Diverged data may be removed without pg_rewind; never so in a standby cluster.
+    /// Whether diverged data may be removed without pg_rewind. Always false in a standby cluster.
     pub remove_on_diverged_timelines: bool,
-    /// The configured methods to make a replica, in order.
+    /// The configured replica creation methods, in order.
     pub methods: Vec<Method>,
-    /// Identity of the cluster, decimal digits; empty before it exists.
+    /// The cluster's system identifier in decimal, or empty before the cluster exists.
     pub system_identifier: String,
-    /// Number of the newest lease.
+    /// The epoch of the newest lease.
     pub leader_epoch: u64,
 }

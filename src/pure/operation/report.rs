@@ -11,92 +11,94 @@ use crate::postgres::wal::timeline_history::Switch;
 pub enum Report {
     Done,
     Inspected(Inspection),
-    /// The server's position after a start or a stop.
+    /// The server's WAL position after a start or a stop.
     At {
         /// The timeline of the position.
         timeline: u32,
-        /// After a stop: the shutdown checkpoint.
+        /// The LSN. After a stop, this is the shutdown checkpoint.
         lsn: Lsn,
     },
     /// PostgreSQL left recovery.
     Promoted {
-        /// The timeline that it began.
+        /// The new timeline.
         timeline: u32,
-        /// History of that timeline, oldest switch first.
+        /// The history of the new timeline, oldest switch first.
         way: Vec<Switch>,
     },
-    /// PostgreSQL was not promoted: this node has led under the same lease already.
+    /// PostgreSQL was not promoted, because this node has already been the leader under the same
+    /// lease.
     HasLed,
-    /// The identity of the data was read.
+    /// The system identifier of the data was read.
     Identified {
-        /// Decimal digits.
+        /// The system identifier, in decimal.
         system_identifier: String,
     },
-    /// Two histories were compared.
+    /// Two timeline histories were compared.
     Diverged {
-        /// True when our WAL is not part of the source's history.
+        /// Whether the local WAL is not part of the source's history.
         yes: bool,
-        /// The reason, one sentence.
+        /// A one-sentence explanation.
         because: String,
     },
-    /// A copy was examined on which PostgreSQL does not run.
+    /// A new replica on which PostgreSQL does not run was examined.
     Examined(StartFault),
-    /// A program of the operator's ended well.
+    /// A user-supplied command succeeded.
     Ran(Ran),
-    /// Recovery of a restored cluster ended.
+    /// The recovery of a restored cluster ended.
     Recovered(RecoveryEnd),
-    /// A child flow ended in a state that is no failure.
+    /// A child flow ended in a state that is not a failure.
     Ended {
-        /// Id of the flow's chart.
+        /// The ID of the flow's chart.
         flow: String,
-        /// Name of the final state.
+        /// The name of the final state.
         state: String,
     },
-    /// A member has received all that was waited for.
+    /// A member has received all awaited WAL.
     Received {
-        /// Its name.
+        /// The member's name.
         by: String,
     },
     /// The command was applied.
     Applied,
 }
 
-/// The reason for which PostgreSQL does not run on a new copy, as far as it can be told.
+/// The reason why PostgreSQL does not run on a new replica, as far as it can be determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StartFault {
-    /// Not the copy: PostgreSQL ended before it read the data, for want of its port, of memory, of a
-    /// library or of a setting that can be used.
+    /// The data is not the cause. PostgreSQL exited before reading it, because of its port, a lack
+    /// of memory, a missing library or an invalid setting.
     Elsewhere,
-    /// PostgreSQL ended while it recovered the copy or served it.
+    /// PostgreSQL exited while recovering or serving the data.
     Unclear,
-    /// The copy: it is not whole, lacks WAL that no server has, or has WAL that the newest timeline did not take over.
+    /// The data is the cause. It is incomplete, needs WAL that no server has, or contains WAL that
+    /// is not in the newest timeline's history.
     Copy,
 }
 
-/// The end of a program: exit code and last lines.
+/// The exit code and last output lines of an external command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ran {
-    /// `initdb`, a method's name, `post_bootstrap`.
+    /// `initdb`, a method's name, or `post_bootstrap`.
     pub program: String,
-    /// Its exit code.
+    /// The exit code.
     pub code: i32,
-    /// The last lines of its output.
+    /// The last lines of the output.
     pub tail: Vec<String>,
 }
 
 /// The result of an inspection of the node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Inspection {
-    /// Content of the data directory.
+    /// The contents of the data directory.
     pub data: DataDirectory,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,
-    /// Started as a primary, as far as its files show.
+    /// Whether the server was started as a primary, according to its files.
     pub running_as_primary: bool,
-    /// The running PostgreSQL was not started by Surus.
+    /// Whether the running PostgreSQL was not started by Surus.
     pub unmanaged: bool,
-    /// The data has a number of its own: Surus has managed it before.
+    /// Whether the data has a copy ID, which means that Surus has managed it before.
     #[serde(default)]
     pub numbered: bool,
 }
