@@ -1,12 +1,13 @@
-//! The arbiter, which is the Raft leader: why it is where it is, and whether it may move (CON-12).
+//! Explains which member is the arbiter (the Raft leader), and checks whether the role may be
+//! transferred (CON-12).
 use super::Answer;
 use super::snapshot::Snapshot;
 use crate::cluster::RaftId;
 
-/// Entries that a voter may be behind and still take over at once.
+/// The number of entries by which a voter may lag and still take over immediately.
 const TRAILS_MAX: u64 = 20;
 
-/// The arbiter's place, with its reason.
+/// Returns a message that names the arbiter and explains the choice.
 pub fn sentence(snapshot: &Snapshot) -> String {
     let view = snapshot.view;
     let Some(name) = view.cluster.name_of(view.raft.leader).filter(|_| snapshot.fresh()) else {
@@ -26,10 +27,10 @@ pub fn sentence(snapshot: &Snapshot) -> String {
     }
 }
 
-/// The member of this name, to which this node may hand over.
+/// Returns the ID of the member `name` if this node may transfer the arbiter role to it.
 ///
 /// # Errors
-/// The reason why not, in one sentence; 200 where there is nothing to do.
+/// Returns the reason why the transfer is not possible, or status 200 if there is nothing to do.
 pub fn successor(snapshot: &Snapshot, name: &str) -> Result<RaftId, Answer> {
     let view = snapshot.view;
     if view.raft.leader != view.own_id {

@@ -1,4 +1,5 @@
-//! `GET /cluster` and `GET /history`: all members, by the latest facts that this node has of them.
+//! Builds the responses of `GET /cluster` and `GET /history` from the latest facts that this node
+//! has of each member.
 use serde_json::{Map, Value, json};
 
 use super::admin::pause;
@@ -17,9 +18,10 @@ use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};
 use crate::view::Heard;
 
-/// The body of `/cluster`. Its last key, `surus`, shows how recent this knowledge is.
+/// Returns the body of `/cluster`. Its last key, `surus`, shows how recent the information is.
 pub fn body(snapshot: &Snapshot) -> Value {
-    // Whoever counts members wants to be told when one is gone. Without a quorum it is this node that is gone.
+    // Clients that count members need to notice when one is down. Without a quorum, it is this node
+    // that is cut off, so no member is omitted.
     let (members, silent): (Vec<_>, Vec<_>) = snapshot
         .members()
         .into_iter()
@@ -43,15 +45,16 @@ pub fn body(snapshot: &Snapshot) -> Value {
     Value::Object(body)
 }
 
-/// The body of `/history`: `[timeline, lsn, reason, timestamp, new leader]` per row.
+/// Returns the body of `/history`, with one row `[timeline, lsn, reason, timestamp, new leader]`
+/// per promotion.
 pub fn history(snapshot: &Snapshot) -> Value {
     let rows = snapshot.view.cluster.history.iter();
     rows.map(|row| json!([row.timeline, row.lsn.0, row.reason, row.timestamp, row.new_leader]))
         .collect()
 }
 
-/// The body of `/leader-changes`: the last changes of leader, with the time of each phase in ms since the
-/// leader before was last heard; null: that was not seen.
+/// Returns the body of `/leader-changes`: the recent leader changes, with the time of each phase in
+/// ms since the previous leader's last heartbeat. A phase that was not observed is null.
 pub fn leader_changes(snapshot: &Snapshot) -> Value {
     let change = |change: &LeaderChange| {
         let phases: Map<String, Value> =
@@ -93,7 +96,8 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&Heard>) -> Value {
     Value::Object(row)
 }
 
-/// Is it being made the primary? Until it accepts writes no client shall take it for one.
+/// Returns true while the member is being promoted. Clients must not treat it as the primary until
+/// it accepts writes.
 pub fn is_promoted(facts: &Facts) -> bool {
     match answering(facts) {
         Some(sql) => sql.in_recovery,
@@ -101,7 +105,7 @@ pub fn is_promoted(facts: &Facts) -> bool {
     }
 }
 
-/// The part that most members do not have.
+/// Adds the optional fields, which most members do not have.
 fn remarks(row: &mut Map<String, Value>, member: &Member, facts: Option<&Facts>) {
     if let Some(facts) = facts.filter(|facts| !facts.pending_restart.is_empty()) {
         row.insert("pending_restart".into(), true.into());
@@ -116,8 +120,8 @@ fn remarks(row: &mut Map<String, Value>, member: &Member, facts: Option<&Facts>)
     }
 }
 
-/// The member's role. A leader whose cluster is to follow another one is a leader until it has
-/// stopped writing.
+/// Returns the member's role. A leader whose cluster is becoming a standby cluster is reported as
+/// `leader` until it has stopped accepting writes.
 fn role(snapshot: &Snapshot, member: &Member, leads: bool, sql: Option<&SqlFacts>) -> &'static str {
     let writes = sql.is_some_and(|sql| !sql.in_recovery);
     match (leads, snapshot.in_standby_cluster() && !writes) {
@@ -127,8 +131,8 @@ fn role(snapshot: &Snapshot, member: &Member, leads: bool, sql: Option<&SqlFacts
     }
 }
 
-/// A member's state as `/cluster` words it; `unknown` when no facts arrived for ttl. A member that
-/// writes streams from no other; a standby leader does.
+/// Returns a member's state as shown in `/cluster`, or `unknown` if no facts have arrived for ttl.
+/// A member that accepts writes has no replication state, but a standby leader does.
 pub fn state(facts: Option<&Facts>, writes: bool) -> String {
     let Some(facts) = facts else {
         return "unknown".to_owned();
@@ -140,7 +144,7 @@ pub fn state(facts: Option<&Facts>, writes: bool) -> String {
     }
 }
 
-/// Position and lag (bytes) per kind; both are the text `unknown` where the position is.
+/// Adds each kind of LSN and its lag in bytes. Both are the text `unknown` if the LSN is unknown.
 fn positions(row: &mut Map<String, Value>, snapshot: &Snapshot, sql: Option<&SqlFacts>) {
     let leader = snapshot.leader_lsn();
     let pairs = [
@@ -169,8 +173,8 @@ fn scheduled_switchover(request: &FailoverRequest) -> Option<Value> {
     Some(Value::Object(scheduled))
 }
 
-/// The node that answers, whether a majority confirms the arbiter, and the members' activities in
-/// Surus's words.
+/// Returns the Surus-specific part of the body: the responding node, whether a majority confirms
+/// the arbiter, and what each member is doing.
 fn own(snapshot: &Snapshot) -> Value {
     let raft = &snapshot.view.raft;
     let age = |at: u64| snapshot.now.saturating_sub(at) / 1000;
@@ -215,8 +219,8 @@ fn own(snapshot: &Snapshot) -> Value {
     snapshot.shown(own)
 }
 
-/// The step of a change of leader that is under way, in words, and since when its member works on the change, if one
-/// does and tells it; `None`: there is none.
+/// Returns a description of the current step of a leader change, or `None` if no change is in
+/// progress. The second value is the time since the member started that step, if it reports one.
 fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     let cluster = &snapshot.view.cluster;
     let Some(lease) = &cluster.lease else {
@@ -280,7 +284,8 @@ fn member_extra(snapshot: &Snapshot, id: u64, member: &Member) -> Value {
     extra
 }
 
-/// Names of the permanent logical slots that this replica gets with its next restart, which is the operator's.
+/// Returns the names of the permanent logical slots that this replica gets only at its next
+/// restart, which the operator must initiate.
 fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
     let sql = facts.sql.as_ref().filter(|_| !snapshot.dynamic.restarts_for_slots);
     let Some(sql) = sql else { return Vec::new() };
@@ -297,7 +302,8 @@ fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
     names.filter(|name| !sql.slots.iter().any(|slot| slot.name == *name)).collect()
 }
 
-/// Number of the permanent logical slots whose consumers could not go on here if this replica were promoted now.
+/// Returns the number of permanent logical slots whose consumers could not continue on this replica
+/// if it were promoted now.
 fn slots_not_ready(snapshot: &Snapshot, id: RaftId, facts: &Facts) -> usize {
     let follows = answering(facts).is_some_and(|sql| sql.in_recovery);
     if !follows || facts.nofailover() {

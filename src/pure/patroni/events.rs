@@ -1,5 +1,5 @@
-//! `GET /events`: what operators asked for, who leads since when and what it lacks, and members that came and went, the
-//! newest last.
+//! Builds the response of `GET /events`, oldest first: operator requests, leader changes with any
+//! lost WAL, and members that joined or left.
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -10,13 +10,13 @@ use crate::cluster::state::events::Event;
 use crate::cluster::state::{Decision, HistoryRow};
 use crate::config::redact::{redacted, redacted_text};
 
-/// Longest text of an event, in characters.
+/// The maximum length of an event's text, in characters.
 const TEXT_MAX: usize = 500;
 
-/// All that the log remembers, by any member.
+/// Returns all events in the replicated state, regardless of the member that recorded them.
 pub fn body(snapshot: &Snapshot) -> Value {
     let cluster = &snapshot.view.cluster;
-    // History goes further back than the decisions do.
+    // The timeline history goes further back than the decisions.
     let decided_since = cluster.decisions.first().map_or(Timestamp::MAX, |first| time(&first.at));
     let earlier = cluster.history.iter().filter(|row| time(&row.timestamp) < decided_since);
     let leaders = earlier.map(promoted).chain(cluster.decisions.iter().map(decided));
@@ -27,12 +27,12 @@ pub fn body(snapshot: &Snapshot) -> Value {
     rows.into()
 }
 
-/// What has no time yet happened just now.
+/// Parses a timestamp. An event without one has just happened, so it sorts last.
 pub fn time(at: &str) -> Timestamp {
     at.parse().unwrap_or(Timestamp::MAX)
 }
 
-/// One event as JSON.
+/// Returns one event as JSON.
 pub fn row(event: &Event) -> Value {
     let Event { at, what, operator } = event;
     match operator {
@@ -63,14 +63,14 @@ fn lost(loss: &Loss) -> Value {
         "commits": commits})
 }
 
-/// A request in one line, without its secrets.
+/// Formats a request as one line, with secrets redacted.
 pub fn request(method: &str, path: &str, body: Option<&Map<String, Value>>) -> String {
     let body = body.filter(|body| !body.is_empty()).map(|body| dumps(&redacted(body)));
     let body = body.map(|body| format!(" {body}")).unwrap_or_default();
     shortened(&format!("{method} {}{body}", redacted_text(path)))
 }
 
-/// The first line of a text, without secrets.
+/// Returns the first line of `text`, with secrets redacted.
 pub fn line(text: &str) -> String {
     shortened(&redacted_text(text.lines().next().unwrap_or_default()))
 }

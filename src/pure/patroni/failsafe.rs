@@ -1,8 +1,9 @@
-//! `POST /failsafe`: a leader without an arbiter asks a member to lead nowhere meanwhile, where the Raft port between
-//! them is cut off.
+//! Implements `POST /failsafe`. A leader without an arbiter uses it to ask a member for a promise
+//! not to become leader when the Raft port between them is unreachable.
 //!
-//! Patroni's members ask each other so without a password. Here it is a change like any other: any client could keep a
-//! cluster without a leader by it. What a member says of its slots is in its facts, which go both ways (FS-6).
+//! Patroni's members send this request without a password. Surus authenticates it like any other
+//! change, because otherwise any client could use it to keep a cluster without a leader. Slot
+//! information travels in the facts, which are sent in both directions (FS-6).
 use serde_json::{Map, Value, json};
 
 use super::Answer;
@@ -14,17 +15,18 @@ use crate::problem::Problem;
 /// A request for a promise.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PromiseRequest {
-    /// The leader that asks.
+    /// The leader that makes the request.
     pub from: RaftId,
-    /// The lease that is to go on.
+    /// The epoch of the lease to extend.
     pub epoch: u64,
-    /// The time in ms for which the promise is to count.
+    /// The requested duration of the promise, in ms.
     pub ttl_ms: Millis,
-    /// The facts about that leader; `None`: none came that can be read.
+    /// The leader's facts, or `None` if the request contained no readable facts.
     pub facts: Option<Box<Facts>>,
 }
 
-/// The body by which the member `name` asks for a promise of `ttl_ms` to the lease `epoch`.
+/// Returns the request body with which the member `name` asks for a promise of `ttl_ms` for the
+/// lease `epoch`.
 pub fn request(
     name: &str,
     cluster_id: &str,
@@ -34,10 +36,11 @@ pub fn request(
     json!({"name": name, "cluster_id": cluster_id, "epoch": epoch, "ttl_ms": ttl_ms, "facts": facts})
 }
 
-/// Reads such a body. Whether the promise can be given is up to the consensus.
+/// Parses and checks a request body. Consensus decides whether the promise can be given.
 ///
 /// # Errors
-/// Patroni's answers where the mode is off, and where this node leads itself; else the reason.
+/// Returns Patroni's responses if the mode is off or this node is the leader. Otherwise the error
+/// gives the reason.
 pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<PromiseRequest, Answer> {
     if !snapshot.dynamic.failsafe_mode {
         return Err(Answer::new(502, "failsafe_mode is off"));
@@ -56,7 +59,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<PromiseRe
     if snapshot.lease() {
         return Err(Answer::new(500, "Running as a leader"));
     }
-    // The log may have a former one of the name, too.
+    // The Raft log may also contain a former member with the same name.
     let cluster = &snapshot.view.cluster;
     let holder = cluster.lease.as_ref().map(|lease| lease.holder);
     let holder = holder.filter(|id| cluster.name_of(*id) == Some(name));
@@ -66,16 +69,17 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<PromiseRe
     Ok(PromiseRequest { from, epoch, ttl_ms, facts: facts_of(from, body.get("facts")) })
 }
 
-/// The answer of this member, which has promised.
+/// Returns the response body with which this member confirms its promise.
 pub fn promise(snapshot: &Snapshot, ttl_ms: Millis) -> Value {
     json!({"raft_id": snapshot.view.own_id, "ttl_ms": ttl_ms, "facts": snapshot.facts()})
 }
 
-/// The time in ms that the member `from` has promised by this answer, and its facts.
+/// Returns the duration in ms that the member `from` promised in this response, and its facts.
 ///
 /// # Errors
-/// It is no such answer, or that of another node: by a slip in a file two members may have one address, and `from`,
-/// which was not asked, could lead.
+/// Returns an error if the response is malformed or comes from another node. A configuration
+/// mistake can give two members the same address, and `from`, which was then never asked, could
+/// become leader.
 pub fn promised(from: RaftId, answer: &Value) -> Result<(Millis, Option<Box<Facts>>), Problem> {
     if answer["raft_id"].as_u64() != Some(from) {
         let why = "another node answers there: correct restapi.connect_address in its file";
@@ -85,7 +89,7 @@ pub fn promised(from: RaftId, answer: &Value) -> Result<(Millis, Option<Box<Fact
     Ok((ttl_ms, facts_of(from, answer.get("facts"))))
 }
 
-/// What a member says of itself.
+/// Parses the facts that the member `id` reported about itself.
 fn facts_of(id: RaftId, told: Option<&Value>) -> Option<Box<Facts>> {
     let facts = serde_json::from_value::<Facts>(told?.clone()).ok()?;
     (facts.raft_id == id).then(|| Box::new(facts))

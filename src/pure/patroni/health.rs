@@ -1,7 +1,7 @@
-//! Health checks: the status of each path on each node.
+//! Computes the status code of each health check path.
 //!
-//! Load balancers poll these. One answer differs from Patroni on purpose: a node whose PostgreSQL
-//! cannot take writes is never 200 on a write path, however good its lease is.
+//! Load balancers poll these paths. One result deliberately differs from Patroni: a node whose
+//! PostgreSQL cannot accept writes never returns 200 on a write path, even with a valid lease.
 pub mod probe;
 pub mod tag_filter;
 
@@ -9,12 +9,13 @@ use super::format::units;
 use super::snapshot::{Snapshot, SyncDuty};
 use crate::postgres::state::Role;
 
-/// Query parameters in the order in which they were sent.
+/// The query parameters, in the order in which they were sent.
 pub type Query = [(String, String)];
 
-/// 200 or 503 for a health path; 503 for unknown paths.
+/// Returns 200 or 503 for a health check path. Unknown paths return 503.
 pub fn code(snapshot: &Snapshot, path: &str, query: &Query) -> u16 {
-    // An address that ends in `/` and a path that begins so make two; Patroni's server takes them for one.
+    // A base URL that ends in `/` and a path that starts with one produce two slashes. Patroni's
+    // server treats them as one.
     let slashes = path.len() - path.trim_start_matches('/').len();
     let path = &path[slashes.saturating_sub(1)..];
     let (healthy, reads_tags) = condition(snapshot, path, query);
@@ -22,7 +23,8 @@ pub fn code(snapshot: &Snapshot, path: &str, query: &Query) -> u16 {
     if healthy { 200 } else { 503 }
 }
 
-/// Patroni looks for words inside the path, in this order; whole names come last.
+/// Returns whether the check passes, and whether tag filters apply. Patroni searches the path for
+/// these substrings in this order, and matches exact names last.
 fn condition(snapshot: &Snapshot, path: &str, query: &Query) -> (bool, bool) {
     let has = |word: &str| path.contains(word);
     if has("standby_leader") || has("standby-leader") {
@@ -46,7 +48,7 @@ fn condition(snapshot: &Snapshot, path: &str, query: &Query) -> (bool, bool) {
     (healthy, true)
 }
 
-/// Names that only count as a whole; they need a fresh view of the cluster.
+/// Evaluates the paths that must match exactly. They require a fresh view of the cluster.
 fn exact(snapshot: &Snapshot, path: &str, query: &Query) -> bool {
     let duty = snapshot.own_sync_duty();
     let with = |wanted: Option<SyncDuty>| duty == wanted && is_replica(snapshot, query);
@@ -85,7 +87,8 @@ fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
         && replication_state_matches(snapshot, query)
 }
 
-/// The first value of a parameter; one without a value asks for nothing, as in Patroni.
+/// Returns the first non-empty value of a parameter. As in Patroni, a parameter without a value is
+/// ignored.
 pub fn parameter<'a>(query: &'a Query, name: &str) -> Option<&'a str> {
     let mut values = query.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str());
     values.find(|value| !value.is_empty())

@@ -1,4 +1,4 @@
-//! The keys Patroni keeps in its store, as values of what Raft replicates.
+//! Derives the keys that Patroni stores in its DCS from the replicated state.
 use serde_json::{Map, Value, json};
 
 use super::snapshot::{Snapshot, answering};
@@ -8,7 +8,8 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member};
 use crate::postgres::slot::slot_name;
 
-/// The text under a key (`leader`, `members/NAME`, …); `None` where Patroni would have no key.
+/// Returns the value of a key (`leader`, `members/NAME`, …), or `None` if Patroni would not have
+/// that key.
 pub fn value(snapshot: &Snapshot, key: &str) -> Option<String> {
     let cluster = &snapshot.view.cluster;
     match key.trim_matches('/') {
@@ -27,8 +28,9 @@ pub fn value(snapshot: &Snapshot, key: &str) -> Option<String> {
     }
 }
 
-/// Patroni's map of the members that a leader without a majority asks: name → URL. A leader that is not
-/// promoted yet asks nobody, and stands there alone. `None`: the mode is off, or no leader has named them yet.
+/// Returns Patroni's failsafe map, from name to URL, of the members that a leader without a
+/// majority contacts. A leader that is not promoted yet contacts no one and is the only entry.
+/// Returns `None` if the mode is off or no leader has registered the members yet.
 pub fn failsafe(snapshot: &Snapshot) -> Option<Map<String, Value>> {
     let cluster = &snapshot.view.cluster;
     let known = cluster.failsafe.as_ref()?;
@@ -60,8 +62,8 @@ fn status(snapshot: &Snapshot) -> Value {
     status
 }
 
-/// Slots that stay for `member_slots_ttl` after their member has left: those of members, without the
-/// permanent ones.
+/// Returns the slots that are retained for `member_slots_ttl` after their member has left. These
+/// are the member slots that are not permanent.
 fn retained_slots(snapshot: &Snapshot) -> Vec<String> {
     let kept = |member: &&Member| !member.witness && !member.tags.nostream();
     let members = snapshot.view.cluster.members.values().filter(kept);
@@ -75,9 +77,9 @@ fn is_permanent(snapshot: &Snapshot, name: &str) -> bool {
     snapshot.dynamic.permanent_slots.iter().any(|slot| slot.name == name)
 }
 
-/// Positions of the leader's slots, and of the leader itself under the name that its own slot would
-/// have: a member that follows another one finds all of them there. Where members keep no slots
-/// (`member_slots_ttl: 0`), only permanent ones. Spec: SL-12.
+/// Returns the positions of the leader's slots, and the leader's own position under its slot name,
+/// so that a cascading replica finds all of them here. If members keep no slots (`member_slots_ttl:
+/// 0`), only permanent slots are included. Spec: SL-12.
 fn slots(snapshot: &Snapshot, leader: &str, sql: &SqlFacts) -> Map<String, Value> {
     let own = (slot_name(leader), sql.position());
     let position =
@@ -105,7 +107,8 @@ fn failover(request: &FailoverRequest) -> Value {
     present.map(|(key, value)| (key.to_owned(), Value::from(value))).collect::<Map<_, _>>().into()
 }
 
-/// The value of a member's own key: its addresses, its state, and positions while SQL answers.
+/// Returns the value of a member's key: its addresses, its state, and its WAL positions if
+/// PostgreSQL responds.
 pub fn member_value(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
     let facts = snapshot.heard(id).map(|heard| &*heard.facts);
     let mut row = Map::new();

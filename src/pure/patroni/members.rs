@@ -1,5 +1,6 @@
-//! `GET /members`: the votes, the dead members that still count, the failures that can be survived;
-//! and the check before a removal.
+//! Builds the response of `GET /members`, which shows the votes, the dead members that are still
+//! voters, and the number of failures that can be tolerated. Also checks requests to change a
+//! member.
 use serde_json::{Value, json};
 
 use super::admin::upgrade;
@@ -14,7 +15,7 @@ mod removal;
 
 pub use removal::Removal;
 
-/// The body of `/members`.
+/// Returns the body of `/members`.
 pub fn body(snapshot: &Snapshot) -> Value {
     let mut rows: Vec<_> = snapshot.view.cluster.members.iter().collect();
     rows.sort_by(|a, b| a.1.name.cmp(&b.1.name));
@@ -67,15 +68,15 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
         "log_trails_by": log.map(|log| view.raft.last_index.saturating_sub(log)),
         "log_write_ms_max": log_write_us.map(|us| us.div_ceil(1000)),
         "version": member.version,
-        // Null: it founded the cluster, or was let in by a version of before.
+        // Null if the member was an initial member or was admitted by an older version.
         "since": view.cluster.member_since.get(&id).filter(|at| !at.is_empty()),
         "removing": view.cluster.removing.contains_key(&id),
-        // Also where the operator insists; null: it may be removed.
+        // The reason why even a forced removal is refused, or null if the member may be removed.
         "not_removable": may_be_removed(snapshot, &member.name, true).err().map(|why| why.text),
     })
 }
 
-/// The reason why the member gets no vote; `None`: it may have one.
+/// Returns the reason why the member is not given a vote, or `None` if it is eligible.
 fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'static str> {
     let is_silent = vote(snapshot.view, id, member) == "learner" && !snapshot.answers(id);
     match snapshot.view.cluster.is_without_vote(id) {
@@ -85,7 +86,8 @@ fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'st
     }
 }
 
-/// `voter`, `witness` (a voter without data), `learner`, or `left` (its vote was given up).
+/// Returns `voter`, `witness` (a voter without data), `learner`, or `left` (the member gave up its
+/// vote).
 fn vote(view: &View, id: RaftId, member: &Member) -> &'static str {
     match (view.raft.voters.contains(&id), member.witness) {
         (true, true) => "witness",
@@ -95,8 +97,8 @@ fn vote(view: &View, id: RaftId, member: &Member) -> &'static str {
     }
 }
 
-/// The failures that can be survived: voters, the number of them that a majority needs, the dead
-/// ones, and a sentence.
+/// Returns the cluster's fault tolerance: the number of voters, the size of a majority, the dead
+/// voters, and a summary message.
 pub fn votes(snapshot: &Snapshot) -> Value {
     let voters = &snapshot.view.raft.voters;
     let (alive, dead): (Vec<RaftId>, Vec<RaftId>) =
@@ -150,7 +152,8 @@ fn sentence(snapshot: &Snapshot, alive: &[RaftId], majority: usize, dead: &[Stri
     text
 }
 
-/// The dead voters, and what to do about them. Without a majority none can be removed.
+/// Returns a message that names the dead voters and what to do about them. Removal is suggested
+/// only if there is a majority, which it requires.
 fn about_dead(dead: &[String], has_majority: bool) -> String {
     let names = dead.join(", ");
     match (dead.len(), has_majority) {
@@ -169,7 +172,8 @@ fn counted(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-/// The only member that could lead, where several voters answer.
+/// Returns the only member that could become leader, if several voters are reachable but only one
+/// member has data.
 fn only_copy(snapshot: &Snapshot, alive: &[RaftId]) -> Option<String> {
     let members = &snapshot.view.cluster.members;
     let holds = |id: &&RaftId| members.get(id).is_some_and(|member| !member.witness);
@@ -178,10 +182,11 @@ fn only_copy(snapshot: &Snapshot, alive: &[RaftId]) -> Option<String> {
     Some(name_of(snapshot.view, *only))
 }
 
-/// The member of this name that may be removed, as far as this node knows; `even_if_alive`: also one that answers.
+/// Returns the ID of the member `name` if it may be removed, as far as this node knows. With
+/// `even_if_alive`, a responsive member may also be removed.
 ///
 /// # Errors
-/// The reason, in one sentence; 404 where no member has that name.
+/// Returns the reason for the refusal, with status 404 if there is no such member.
 pub fn may_be_removed(
     snapshot: &Snapshot,
     name: &str,
@@ -212,10 +217,11 @@ pub fn may_be_removed(
     Ok(id)
 }
 
-/// The member of this name, which is to vote or not.
+/// Returns the ID of the member `name` if its vote may be set to `vote`.
 ///
 /// # Errors
-/// There is none, or the others would not be a majority without its vote.
+/// Returns an error if there is no such member, or the responsive voters would not be a majority
+/// without it.
 pub fn to_vote(snapshot: &Snapshot, name: &str, vote: bool) -> Result<RaftId, Answer> {
     let id = snapshot.id_of(name).ok_or_else(|| Answer::no_member(name))?;
     if !snapshot.view.cluster.has_keys() {
@@ -233,10 +239,12 @@ pub fn to_vote(snapshot: &Snapshot, name: &str, vote: bool) -> Result<RaftId, An
     Ok(id)
 }
 
-/// The member of this name, which this node is to dial at another address than the log has.
+/// Returns the ID of the member `name` and the address at which this node should dial it, in
+/// addition to the address in the Raft log.
 ///
 /// # Errors
-/// The text is no address, there is no such member, or it is connected already.
+/// Returns an error if the address is invalid, there is no such member, or the member is already
+/// connected.
 pub fn to_dial(
     snapshot: &Snapshot,
     name: &str,
@@ -252,8 +260,8 @@ pub fn to_dial(
     Ok((id, addr))
 }
 
-/// The outcome of the order to remove `id`, which was given after the entry `since`; `None` while
-/// it is on its way.
+/// Returns the outcome of the request to remove `id`, which was made after the entry `since`.
+/// Returns `None` while the request is pending.
 pub fn outcome(view: &View, id: RaftId, name: &str, since: u64) -> Option<Answer> {
     let cluster = &view.cluster;
     if !cluster.members.contains_key(&id) {

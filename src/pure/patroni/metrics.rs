@@ -1,6 +1,8 @@
-//! `GET /metrics`: Patroni's series in Patroni's order, then our own.
+//! Builds the response of `GET /metrics`: Patroni's series in Patroni's order, followed by Surus's
+//! series.
 //!
-//! Names, types and labels are what alert rules match on; the help texts are ours.
+//! Names, types and labels match Patroni's, because alert rules depend on them. The help texts
+//! differ.
 pub mod certificates;
 mod own;
 
@@ -10,7 +12,7 @@ use super::snapshot::{Snapshot, SyncDuty};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::postgres::state::{PgState, Role};
 
-/// The whole text, in the Prometheus text format.
+/// Returns all metrics in the Prometheus text format.
 pub fn text(snapshot: &Snapshot) -> String {
     let mut page = Page::new(snapshot);
     identity(&mut page, snapshot);
@@ -21,7 +23,7 @@ pub fn text(snapshot: &Snapshot) -> String {
     page.text
 }
 
-/// A series behind those of [`text`], which only the REST interface itself knows.
+/// Returns the series that follows those of [`text`]. Only the REST server knows its value.
 pub fn wrong_passwords(snapshot: &Snapshot, count: u64) -> String {
     let mut page = Page::new(snapshot);
     let help = "Requests to the REST interface with a wrong password.";
@@ -53,7 +55,7 @@ impl Page {
         self.series("counter", name, help, "", value.to_string());
     }
 
-    /// A gauge with one more label, and a row for each of its values.
+    /// Adds a gauge with one additional label and one sample per label value.
     fn gauges(
         &mut self,
         name: &str,
@@ -77,17 +79,18 @@ impl Page {
     }
 }
 
-/// Label values escape backslash, quote and newline.
+/// Escapes backslashes, quotes and newlines in a label value.
 fn escape(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// `4.1.4` as `040104`.
+/// Formats a version with two digits per part, for example `4.1.4` as `040104`.
 fn version_digits(version: &str) -> String {
     version.split('.').map(|part| format!("{part:0>2}")).collect()
 }
 
-/// Seconds since 1970 of a timestamp as PostgreSQL prints it in UTC; 0 when there is none.
+/// Converts a UTC timestamp in PostgreSQL's format to seconds since the Unix epoch. Returns 0 if
+/// there is none.
 fn epoch(text: Option<&str>) -> String {
     match text.and_then(|text| text.parse::<jiff::Timestamp>().ok()) {
         None => "0".to_owned(),
@@ -114,7 +117,8 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
         epoch(started),
     );
     page.flag("patroni_primary", "1 if PostgreSQL is a primary.", role == Role::Primary);
-    // Patroni has dropped it with version 4; an alert on a series that is missing never fires.
+    // Patroni dropped this series in version 4. It is kept because an alert on a missing series
+    // never fires.
     page.flag("patroni_master", "The same, under its former name.", role == Role::Primary);
     let location = snapshot.sql().filter(|sql| !sql.in_recovery).map(|sql| sql.flush_lsn.0);
     page.counter(

@@ -1,7 +1,8 @@
-//! Patroni's shapes as pure functions: bodies, status codes, metrics, member JSON, store keys.
+//! Patroni's interfaces as pure functions: response bodies, status codes, metrics, member JSON and
+//! DCS keys.
 //!
-//! Everything here reads one [`snapshot::Snapshot`], the values a node has published of itself.
-//! Nothing waits, so every answer is as old as the view it was made from and never older.
+//! Every function reads a single [`snapshot::Snapshot`] of the values that the node has published.
+//! Nothing blocks, so every response is exactly as recent as the view from which it was built.
 pub mod admin;
 pub mod arbiter;
 pub mod auth;
@@ -17,15 +18,16 @@ pub mod snapshot;
 pub mod standby;
 pub mod status;
 
-/// The Patroni release whose interfaces these are. Clients parse it as integers: `N.N.N`, no more.
+/// The Patroni release whose interfaces are implemented. Clients parse it as integers, so it must
+/// have exactly the form `N.N.N`.
 pub const PATRONI_VERSION: &str = "4.1.4";
 
-/// A status code and the plain text that goes with it.
+/// An HTTP status code with a plain-text body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The HTTP status.
+    /// The HTTP status code.
     pub code: u16,
-    /// The body, as Patroni words it.
+    /// The response body, in Patroni's wording.
     pub text: String,
 }
 
@@ -34,7 +36,7 @@ impl Answer {
         Answer { code, text: text.into() }
     }
 
-    /// The answer where no member has this name.
+    /// Returns the response for an unknown member name.
     fn no_member(name: &str) -> Answer {
         Answer::new(404, format!("{name} is no member of the cluster"))
     }

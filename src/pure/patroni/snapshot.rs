@@ -1,4 +1,4 @@
-//! A node at one instant: its published values, with the time at which they are judged.
+//! A snapshot of a node's published values, with the time at which they are evaluated.
 use serde_json::{Map, Value};
 
 use super::format::strip_output;
@@ -13,23 +13,23 @@ use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::view::{Heard, LocalView, View};
 
-/// The values that a request is answered from. `now` is this node's boot clock at the request, not
-/// at the view: a view that is not renewed grows old instead of staying true.
+/// The values from which a request is answered. `now` is this node's boot clock at the time of the
+/// request rather than of the view, so that a view that is no longer updated becomes stale.
 #[derive(Clone, Copy)]
 pub struct Snapshot<'a> {
-    /// The cluster, as the consensus published it.
+    /// The cluster view published by consensus.
     pub view: &'a View,
-    /// The node's flows and guard, as its actor published them.
+    /// The state of the node's flows and guard, published by its actor.
     pub local: &'a LocalView,
-    /// The dynamic configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// This node's own file.
+    /// This node's configuration file.
     pub config: &'a Config,
     /// The time of the request, on this node's clock.
     pub now: Millis,
 }
 
-/// A standby that commits wait for, in either synchronous mode.
+/// The role of a standby that commits wait for, in either synchronous mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncDuty {
     Sync,
@@ -37,7 +37,7 @@ pub enum SyncDuty {
 }
 
 impl SyncDuty {
-    /// The flag's name in bodies and the role's name in `/cluster`.
+    /// Returns the name of the flag in response bodies, which is also the role name in `/cluster`.
     pub fn text(self) -> &'static str {
         match self {
             SyncDuty::Sync => "sync_standby",
@@ -47,8 +47,8 @@ impl SyncDuty {
 }
 
 impl<'a> Snapshot<'a> {
-    /// A part of a body as any reader may see it: where a password protects the interface, without
-    /// the output of programs, because reads need no password.
+    /// Prepares part of a response body for unauthenticated readers. If the API is protected by a
+    /// password, the output of external commands is removed, because reads need no password.
     pub fn shown(&self, mut part: Value) -> Value {
         if self.config.restapi.asks_for_password() {
             strip_output::remove(&mut part);
@@ -56,12 +56,12 @@ impl<'a> Snapshot<'a> {
         part
     }
 
-    /// This node's own facts; `None` before its actor has sent any.
+    /// Returns this node's facts, or `None` before its actor has sent any.
     pub fn facts(&self) -> Option<&'a Facts> {
         self.view.facts.get(&self.view.own_id).map(|heard| &*heard.facts)
     }
 
-    /// SQL facts, where PostgreSQL is in a state in which they can be true.
+    /// Returns this node's SQL facts, if PostgreSQL is in a state in which they can be valid.
     pub fn sql(&self) -> Option<&'a SqlFacts> {
         self.facts().and_then(answering)
     }
@@ -70,7 +70,7 @@ impl<'a> Snapshot<'a> {
         self.facts().map(|facts| facts.state).unwrap_or_default()
     }
 
-    /// Patroni's `state`: `unknown` where PostgreSQL runs but does not answer.
+    /// Returns Patroni's `state`, which is `unknown` if PostgreSQL is running but does not respond.
     pub fn state_text(&self) -> &'static str {
         match (self.state(), self.sql()) {
             (PgState::Running, None) => "unknown",
@@ -78,7 +78,7 @@ impl<'a> Snapshot<'a> {
         }
     }
 
-    /// Patroni's `role`: by PostgreSQL's answer, else the last known one.
+    /// Returns Patroni's `role` as reported by PostgreSQL, or else the last known role.
     pub fn role(&self) -> Role {
         let known = self.facts().map(|facts| facts.role).unwrap_or_default();
         match self.sql() {
@@ -89,21 +89,25 @@ impl<'a> Snapshot<'a> {
         }
     }
 
-    /// This node holds the leader lease, and its deadline lies ahead or the lease cannot end.
+    /// Returns true if this node holds the leader lease, and its deadline has not passed or the
+    /// lease cannot expire.
     pub fn lease(&self) -> bool {
         let lease = &self.view.lease;
         let leads = self.view.cluster.lease.as_ref().is_some_and(|granted| {
             granted.holder == self.view.own_id && granted.purpose == Purpose::Lead
         });
         let is_live = lease.held && lease.deadline.is_some_and(|deadline| deadline > self.now);
-        // In a pause nobody else is granted it: a majority that is gone takes no server out of service. Spec: PA-17.
+        // During a pause the lease is not granted to another member, so losing the majority does
+        // not take a server out of service. Spec: PA-17.
         let is_frozen = self.view.cluster.pause_is_in_force() && !self.fresh();
-        // Unless the operator said that this leader is down: then another one leads.
+        // The exception is a leader that the operator has declared down, because another member
+        // then takes over.
         let runs_out = self.view.cluster.replaces_leader() && !self.fresh();
         leads && (is_live || is_frozen) && !runs_out
     }
 
-    /// PostgreSQL here takes writes and may: the condition of every write endpoint.
+    /// Returns true if the local PostgreSQL accepts writes and is allowed to. Every write endpoint
+    /// requires this.
     pub fn is_writable(&self) -> bool {
         self.lease() && self.facts().is_some_and(Facts::is_writable)
     }
@@ -112,30 +116,31 @@ impl<'a> Snapshot<'a> {
         self.dynamic.standby_cluster.is_some()
     }
 
-    /// A quorum was seen within the last ttl: what is known of the cluster is still true.
+    /// Returns true if a quorum was seen within the last ttl, so that the view of the cluster is
+    /// still valid.
     pub fn fresh(&self) -> bool {
         let seen = self.view.raft.quorum_at;
         seen > 0 && seen.saturating_add(self.dynamic.ttl_ms) > self.now
     }
 
-    /// The leader, as a majority confirmed it within the last ttl; an older one may have been
-    /// replaced.
+    /// Returns the leader if a majority has confirmed it within the last ttl. A leader known only
+    /// from older information may have been replaced.
     pub fn leader(&self) -> Option<&'a str> {
         self.view.cluster.leader().filter(|_| self.fresh())
     }
 
-    /// No leader, or nothing certain about one.
+    /// Returns true if there is no leader, or no leader is known for certain.
     pub fn unlocked(&self) -> bool {
         self.leader().is_none()
     }
 
-    /// The furthest position of the leader that this node knows of.
+    /// Returns the leader's most advanced WAL position known to this node.
     pub fn leader_lsn(&self) -> Lsn {
         let cluster = &self.view.cluster;
         let told = cluster.leader().and_then(|name| cluster.member_named(name));
         let heard = told.and_then(|(id, _)| self.view.facts.get(&id));
         match heard.and_then(|heard| answering(&heard.facts)) {
-            // The previous leader's recorded position may lie beyond the switch point.
+            // The previous leader's recorded position may be beyond the switch point.
             Some(sql) if sql.left.is_some_and(|left| cluster.status.timeline <= left.timeline) => {
                 sql.position()
             }
@@ -150,9 +155,10 @@ impl<'a> Snapshot<'a> {
         leader.map_or(position, |leader| shared_position(leader, standby, position))
     }
 
-    /// The leader's position to compare this replica's own with. While it streams, it is the one of the same answer
-    /// of PostgreSQL: what the leader has written since then is no lag. Behind another replica PostgreSQL tells that
-    /// one's position, and what that one lacks is added.
+    /// Returns the leader's WAL position with which this replica's position is compared. While the
+    /// replica is streaming, both come from the same query, so WAL that the leader has written
+    /// since is not counted as lag. For a cascading replica, PostgreSQL reports the upstream
+    /// replica's position, so that replica's lag is added.
     pub fn leader_lsn_received(&self) -> Lsn {
         let received = self.sql().map(|sql| sql.latest_end_lsn).unwrap_or_default();
         let state = self.sql().and_then(|sql| sql.replication_state.as_deref());
@@ -162,7 +168,8 @@ impl<'a> Snapshot<'a> {
         if streams || !self.fresh() { received } else { self.leader_lsn().max(received) }
     }
 
-    /// Bytes of WAL that the replicas lack through which this one streams from the leader.
+    /// Returns the total lag in bytes of the replicas through which this node streams from the
+    /// leader.
     fn lag_above(&self) -> u64 {
         let way = way_to_the_leader(&self.view.cluster, self.view.own_id);
         let above = way.iter().skip(1).filter_map(|member| self.heard(self.id_of(&member.name)?));
@@ -171,13 +178,13 @@ impl<'a> Snapshot<'a> {
             let end = if streams { sql.latest_end_lsn } else { self.leader_lsn() };
             end.since(self.shared_position(sql, sql.position()))
         };
-        // One that was promoted by hand is followed by none.
+        // A manually promoted member is not followed by any replica.
         let replicas =
             above.filter_map(|heard| answering(&heard.facts)).filter(|sql| sql.in_recovery);
         replicas.map(lag).sum()
     }
 
-    /// The duty of the member of this name, if commits wait for it.
+    /// Returns the synchronous role of the named member, if commits wait for it.
     pub fn sync_duty(&self, member: &str) -> Option<SyncDuty> {
         if self.in_standby_cluster() {
             return None;
@@ -192,7 +199,8 @@ impl<'a> Snapshot<'a> {
         listed.then_some(duty)
     }
 
-    /// What becomes of commits while synchronous mode has no standby; `None`: it has one, or is off.
+    /// Returns a message that describes what happens to commits while synchronous mode has no
+    /// standby. Returns `None` if there is a standby or the mode is off.
     pub fn without_synchronous(&self) -> Option<&'static str> {
         let off =
             self.dynamic.synchronous_mode == SynchronousMode::Off || self.in_standby_cluster();
@@ -207,19 +215,19 @@ impl<'a> Snapshot<'a> {
         })
     }
 
-    /// This node's own flag in its status body.
+    /// Returns this node's synchronous role for its status body.
     pub fn own_sync_duty(&self) -> Option<SyncDuty> {
         let replica = self.sql().is_some_and(|sql| sql.in_recovery);
         if replica && self.fresh() { self.sync_duty(&self.config.name) } else { None }
     }
 
-    /// Tags of this node as Patroni shows them.
+    /// Returns this node's tags as Patroni shows them.
     pub fn tags(&self) -> Map<String, Value> {
         self.facts().map_or(&self.config.tags, |facts| &facts.tags).shown()
     }
 
-    /// Members with PostgreSQL in the order of their names, each with its latest facts. A member
-    /// that left in an orderly way disappears with its facts, as Patroni's member keys do, unless
+    /// Returns the members that run PostgreSQL, ordered by name, each with its latest facts. Like a
+    /// Patroni member key, a member that left cleanly disappears when its facts expire, unless
     /// commits wait for it.
     pub fn members(&self) -> Vec<(RaftId, &'a Member, Option<&'a Heard>)> {
         let mut rows: Vec<_> = self.view.cluster.members.iter().collect();
@@ -233,7 +241,8 @@ impl<'a> Snapshot<'a> {
             .collect()
     }
 
-    /// The member of this name: the one that answers, where the log has a former one of the name, too.
+    /// Returns the ID of the named member. If the Raft log also has a former member with that name,
+    /// the responsive one is preferred.
     pub fn id_of(&self, name: &str) -> Option<RaftId> {
         let members = self.view.cluster.members.iter();
         let named = members.filter(|(_, member)| member.name == name).map(|(id, _)| *id);
@@ -259,12 +268,14 @@ impl<'a> Snapshot<'a> {
         connected && self.heard(id).is_some()
     }
 
-    /// This node has a connection to that member, or is it. A daemon that hangs keeps its connections for a while.
+    /// Returns true if `id` is this node or a connected member. A hung daemon keeps its connections
+    /// for a while.
     pub fn is_connected(&self, id: RaftId) -> bool {
         id == self.view.own_id || !self.view.raft.disconnected().any(|gone| gone == id)
     }
 
-    /// The latest facts of a member, unless they are older than ttl. Our own always count.
+    /// Returns a member's latest facts unless they are older than ttl. This node's facts never
+    /// expire.
     pub fn heard(&self, id: RaftId) -> Option<&'a Heard> {
         let heard = self.view.facts.get(&id)?;
         let young = heard.is_current(self.now, self.dynamic.ttl_ms);
@@ -272,7 +283,7 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// SQL facts of any node, where its state lets them be true.
+/// Returns a node's SQL facts, if PostgreSQL is in a state in which they can be valid.
 pub fn answering(facts: &Facts) -> Option<&SqlFacts> {
     match facts.state {
         PgState::Running | PgState::Restarting | PgState::Starting => facts.sql.as_ref(),

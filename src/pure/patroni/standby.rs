@@ -1,4 +1,4 @@
-//! A standby cluster's remote and the way to its promotion, as every node shows them.
+//! Reports a standby cluster's remote and its progress toward promotion, as shown by every node.
 use std::str::FromStr;
 
 use serde_json::{Map, Value, json};
@@ -11,8 +11,8 @@ use crate::cluster::standby::handover::Token;
 use crate::cluster::standby::remote::{RemoteRelation, standing};
 use crate::cluster::state::Order;
 
-/// The remote, its faults, and the open terms of a promotion; of a cluster that was demoted the
-/// handover token, too. `None` for a primary cluster.
+/// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
+/// includes its handover token. Returns `None` for a primary cluster.
 pub fn own(snapshot: &Snapshot) -> Option<Value> {
     let section = snapshot.dynamic.standby_cluster.as_ref()?;
     let facts = leader(snapshot).and_then(|facts| facts.remote.as_deref());
@@ -39,8 +39,8 @@ fn leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Facts> {
     snapshot.heard(id).map(|heard| &*heard.facts)
 }
 
-/// The open term of the promotion, once the section was taken out; `None` before, and for a primary
-/// cluster.
+/// Returns the unmet condition of the promotion once the `standby_cluster` section has been
+/// removed. Returns `None` before that and for a primary cluster.
 pub fn waits_for(snapshot: &Snapshot) -> Option<String> {
     let section =
         snapshot.dynamic.standby_cluster.as_ref().filter(|_| snapshot.dynamic.leaves_standby)?;
@@ -51,7 +51,7 @@ pub fn waits_for(snapshot: &Snapshot) -> Option<String> {
     Some(waits.map_or_else(|| "the leader is about to be promoted".into(), String::from))
 }
 
-/// This node leads a standby cluster whose remote is another cluster.
+/// Returns true if this node is a standby leader whose remote belongs to a different cluster.
 pub fn follows_a_stranger(snapshot: &Snapshot) -> bool {
     let remote = snapshot.facts().and_then(|facts| facts.remote.as_deref());
     snapshot.dynamic.standby_cluster.as_ref().is_some_and(|section| {
@@ -60,7 +60,7 @@ pub fn follows_a_stranger(snapshot: &Snapshot) -> bool {
     })
 }
 
-/// The terms in the body of `POST /promote-cluster`.
+/// Parses and checks the body of `POST /promote-cluster`.
 pub fn order(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Order, Answer> {
     let known = ["token", "even_if_remote_writes"];
     if let Some((key, _)) = body.iter().find(|(key, _)| !known.contains(&key.as_str())) {

@@ -1,6 +1,7 @@
-//! `GET /patroni`, also the body of every health check: one node, in Patroni's order of keys.
+//! Builds the response of `GET /patroni`, which is also the body of every health check. It
+//! describes one node, with the keys in Patroni's order.
 //!
-//! Flags that are false are left out. `surus`, the last key, is ours.
+//! Flags that are false are omitted. The last key, `surus`, is a Surus extension.
 use serde_json::{Map, Value, json};
 
 use super::PATRONI_VERSION;
@@ -11,7 +12,7 @@ use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
 
-/// The body.
+/// Returns the response body.
 pub fn body(snapshot: &Snapshot) -> Value {
     let mut body = Map::new();
     put(&mut body, "state", snapshot.state_text());
@@ -35,7 +36,7 @@ fn put(body: &mut Map<String, Value>, key: &str, value: impl Into<Value>) {
     body.insert(key.to_owned(), value.into());
 }
 
-/// PostgreSQL's own facts, or only the role where it does not answer.
+/// Adds the facts reported by PostgreSQL, or only the role if it does not respond.
 fn postgres(body: &mut Map<String, Value>, snapshot: &Snapshot) {
     let Some(sql) = snapshot.sql() else {
         put(body, "role", snapshot.role().text());
@@ -96,7 +97,8 @@ fn cluster(body: &mut Map<String, Value>, snapshot: &Snapshot) {
     }
 }
 
-/// By PostgreSQL's answer, else by the data directory, else by the replicated state.
+/// Returns the system identifier from PostgreSQL, or else from the data directory, or else from the
+/// replicated state.
 pub fn system_identifier(snapshot: &Snapshot) -> Option<String> {
     use crate::cluster::facts::DataDirectory::Present;
     let sql = snapshot.sql().map(|sql| sql.system_identifier.as_str()).filter(|id| !id.is_empty());
@@ -115,7 +117,8 @@ fn pending_restart(body: &mut Map<String, Value>, snapshot: &Snapshot) {
     put(body, "pending_restart_reason", facts.pending_restart.clone());
 }
 
-/// Our own addition: the machine behind the state, its sentence, the lease's deadline, a build.
+/// Returns the Surus extension, which includes the node flow's state, its status message, the lease
+/// deadline and any running build.
 fn own(snapshot: &Snapshot) -> Value {
     let mut own = Map::new();
     put(&mut own, "version", env!("CARGO_PKG_VERSION"));
@@ -155,7 +158,8 @@ fn own(snapshot: &Snapshot) -> Value {
     snapshot.shown(Value::Object(own))
 }
 
-/// The promises by which this leader goes on without an arbiter, or the members for whose it waits in vain.
+/// Returns the promises on which this leader relies without an arbiter, and the members whose
+/// promises are missing.
 fn failsafe(snapshot: &Snapshot, promises: &Promises) -> Value {
     let name = |id: &RaftId| snapshot.view.cluster.name_of(*id).unwrap_or("?").to_owned();
     let until = |at: &Millis| format!("until {}", seconds(at.saturating_sub(snapshot.now)));
@@ -166,7 +170,7 @@ fn failsafe(snapshot: &Snapshot, promises: &Promises) -> Value {
         "missing": promises.missing.iter().map(name).collect::<Vec<_>>()})
 }
 
-/// The kernel's watchdog: whether it counts, and why not.
+/// Returns the status of the kernel watchdog: whether it is active, and if not, why.
 fn watchdog(snapshot: &Snapshot) -> Value {
     let seen = &snapshot.local.watchdog;
     let fed_s_ago = seen.fed_at.map(|at| snapshot.now.saturating_sub(at) / 1000);

@@ -1,7 +1,7 @@
-//! Changes of the dynamic configuration: the values that may be stored, and the result of a patch.
+//! Validates changes to the dynamic configuration and computes the result of a patch.
 //!
-//! Patroni stores anything and ignores it later; Surus refuses a wrong value at once. Unknown keys
-//! are stored as they are.
+//! Patroni stores any value and ignores invalid ones later, whereas Surus rejects an invalid value
+//! immediately. Unknown keys are stored unchanged.
 use serde_json::{Map, Value};
 
 use crate::cluster::state::config_patch::merge;
@@ -16,15 +16,15 @@ use crate::patroni::Answer;
 use crate::postgres::hba::unreadable;
 use crate::postgres::slot::slot_name;
 
-/// The configuration after a patch, by the same rule by which the log applies it.
+/// Returns the configuration after a patch, using the same merge rule as the Raft state machine.
 pub fn patched(current: &Value, patch: &Value) -> Value {
     let mut merged = current.clone();
     merge(&mut merged, patch);
     merged
 }
 
-/// The patch that also deletes its parameters where they are stored in another spelling: PostgreSQL takes names in any
-/// case, and would read both.
+/// Extends `patch` so that it also deletes stored parameters whose names differ only in case.
+/// PostgreSQL's parameter names are case-insensitive, so it would read both.
 pub fn in_one_spelling(current: &Value, mut patch: Value) -> Value {
     let sections = patch.get_mut("postgresql").and_then(Value::as_object_mut);
     for (key, given) in sections.into_iter().flatten().filter(|(key, _)| holds_parameters(key)) {
@@ -38,8 +38,8 @@ pub fn in_one_spelling(current: &Value, mut patch: Value) -> Value {
     patch
 }
 
-/// The part of a change that differs from what is stored: a fault that was there before does not
-/// refuse it.
+/// Returns the part of `change` that differs from the stored configuration, so that an existing
+/// validation error does not cause the change to be rejected.
 pub fn different(current: Option<&Value>, change: &Map<String, Value>) -> Map<String, Value> {
     let mut left = change.clone();
     let Some(current) = current else { return left };
@@ -50,15 +50,15 @@ pub fn different(current: Option<&Value>, change: &Map<String, Value>) -> Map<St
     left
 }
 
-/// What a change has no effect with: keys that nobody knows, or that are one node's own. What was so
-/// before is left out.
+/// Returns warnings about keys that have no effect because they are unknown or node-local. Warnings
+/// that already applied before the change are omitted.
 pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
     let known = Dynamic::from_value(before).warnings;
     let now = Dynamic::from_value(Some(after)).warnings;
     now.into_iter().filter(|warning| !known.contains(warning)).collect()
 }
 
-/// Refuses values that no node could use. Null is fine: in a patch it deletes.
+/// Rejects values that no node could use. Null is accepted because it deletes a key in a patch.
 pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
     if let Some(key) = change.iter().find_map(|(key, value)| holds_hidden(value).then_some(key)) {
         let text = format!(
@@ -75,7 +75,8 @@ pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
     postgresql.iter().try_for_each(|(key, value)| check_postgresql(key, value))
 }
 
-/// Refuses slots that no node could make. `after` is the whole configuration: a patch may hold a part of a slot.
+/// Rejects slots that no node could create. `after` is the complete configuration, because a patch
+/// may contain only part of a slot.
 pub fn check_slots(before: Option<&Value>, after: &Value) -> Result<(), Answer> {
     for key in permanent_slots::KEYS {
         for (name, slot) in after[key].as_object().into_iter().flatten() {
@@ -89,7 +90,7 @@ pub fn check_slots(before: Option<&Value>, after: &Value) -> Result<(), Answer> 
     Ok(())
 }
 
-/// True for what a reader who is no admin was shown.
+/// Returns true if the value contains the redaction placeholder that non-admin readers see.
 fn holds_hidden(value: &Value) -> bool {
     match value {
         Value::String(text) => text.contains(HIDDEN),
@@ -145,7 +146,8 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
     refuse(key, value, expected)
 }
 
-/// With a slip in its port the cluster would step down for whatever server is at port 5432 there.
+/// Rejects an invalid remote port. With a typo in the port, the cluster would step down and follow
+/// whatever server listens on port 5432 of that host.
 fn check_remote_port(change: &Map<String, Value>) -> Result<(), Answer> {
     let port = change.get("standby_cluster").map_or(&Value::Null, |section| &section["port"]);
     let is_port = parse_int(port, None).is_some_and(|port| (1..=65535).contains(&port));
@@ -187,7 +189,8 @@ fn boolean(value: &Value) -> Result<(), &'static str> {
     parse_bool(value).map(|_| ()).ok_or("true or false")
 }
 
-/// A whole number as the configuration's own reader takes it, with a unit of `base`'s family.
+/// Checks for an integer of at least `min`, parsed like a configuration value, with an optional
+/// unit of the same kind as `base`.
 fn at_least(min: i64, value: &Value, base: Option<&str>) -> Option<()> {
     parse_int(value, base).filter(|number| *number >= min).map(|_| ())
 }
@@ -196,8 +199,9 @@ fn object(value: &Value) -> Result<(), &'static str> {
     value.is_object().then_some(()).ok_or("an object")
 }
 
-/// Patroni leaves out a slot that PostgreSQL would refuse, and says so in its log alone. A word in `keep_unready` would
-/// count as false, and a promotion drop the slot that was to be kept.
+/// Validates the permanent slots. Patroni skips a slot that PostgreSQL would reject and only logs
+/// that. An invalid `keep_unready` would be treated as false, and a promotion would then drop a
+/// slot that was meant to be kept.
 fn slots(value: &Value) -> Result<(), &'static str> {
     let decides = |slot: &Value| match &slot["keep_unready"] {
         Value::Null => true,
@@ -213,7 +217,8 @@ fn slots(value: &Value) -> Result<(), &'static str> {
     )
 }
 
-/// The texts of a list, without entries of which only a comment was left.
+/// Returns the strings of a list, skipping null entries, which result from items that contained
+/// only a comment.
 fn texts(value: &Value) -> Option<Vec<String>> {
     let items = value.as_array()?.iter().filter(|item| !item.is_null());
     items.map(|item| item.as_str().map(str::to_owned)).collect()
@@ -226,14 +231,15 @@ fn rules(value: &Value) -> Result<(), &'static str> {
         .ok_or("a list of lines such as \"host all all 10.0.0.0/8 scram-sha-256\"")
 }
 
-/// The first rule that no PostgreSQL can read, which a long list would hide; any other value as it is.
+/// Returns the first rule that PostgreSQL cannot parse, which would be hard to spot in a long list.
+/// Any other value is returned unchanged.
 fn first_bad_rule(value: &Value) -> Value {
     let lines = texts(value).unwrap_or_default();
     let first = unreadable(&lines).first().map(|line| Value::from(redacted_text(line)));
     first.unwrap_or_else(|| value.clone())
 }
 
-/// A rule with a slip in it would leave its slot to be dropped.
+/// Validates `ignore_slots`. A rule with a typo would cause its slot to be dropped.
 fn ignored(value: &Value) -> Result<(), &'static str> {
     let good = value.as_array().is_some_and(|rules| !rules.iter().any(covers_nothing));
     good.then_some(()).ok_or(

@@ -1,4 +1,5 @@
-//! Rules for pg_hba.conf in the dynamic configuration, and the logins that they shut out here.
+//! Checks whether the pg_hba.conf rules in the dynamic configuration block required logins on this
+//! node.
 use serde_json::Value;
 
 use crate::config::hba_check::{ShutOut, shut_out_here, shut_out_others};
@@ -7,11 +8,11 @@ use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 use crate::postgres::hba::login::Way;
 
-/// Judges the next dynamic configuration by this node's own file. A fault that was there before does
-/// not refuse a change.
+/// Validates the next dynamic configuration in combination with this node's configuration file. An
+/// existing validation error does not cause a change to be rejected.
 ///
 /// # Errors
-/// Its rules would keep Surus out of this node's own server.
+/// Returns an error if the new rules would lock Surus out of this node's server.
 pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
     let Some(own) = &snapshot.config.postgresql else { return Ok(()) };
     let with = |dynamic: &Dynamic| shut_out_here(own, &effective(own, dynamic));
@@ -25,7 +26,7 @@ pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
     }
 }
 
-/// The rules of `after` that shut out a login which those of `before` let in.
+/// Returns a warning for each login that `after` blocks and `before` allowed.
 pub fn warnings(snapshot: &Snapshot, before: Option<&Value>, after: &Value) -> Vec<String> {
     let known = shut_out(snapshot, &Dynamic::from_value(before));
     let now = shut_out(snapshot, &Dynamic::from_value(Some(after)));
@@ -33,8 +34,8 @@ pub fn warnings(snapshot: &Snapshot, before: Option<&Value>, after: &Value) -> V
     new.map(|found| format!("postgresql.{} {found}", found.key)).collect()
 }
 
-/// The logins that this node's rules shut out: those of Surus itself, and of the members that would
-/// follow this node, by the addresses at which they are reached.
+/// Returns the logins that this node's rules block: those of Surus itself, and those of the members
+/// that would replicate from this node, checked by their addresses.
 pub fn shut_out(snapshot: &Snapshot, dynamic: &Dynamic) -> Vec<ShutOut> {
     let Some(own) = &snapshot.config.postgresql else { return Vec::new() };
     let settings = effective(own, dynamic);
@@ -65,7 +66,7 @@ mod tests {
         connect_address: 10.0.0.1:5432, data_dir: /p, authentication: {superuser: \
         {username: boss, password: p}, replication: {username: rep, password: p}}}\n";
 
-    /// Judges with the members n1, which asks, and n2; `stored` is in force.
+    /// Runs a check on n1 in a cluster with n2, with `stored` as the effective configuration.
     fn look<T>(stored: &Value, judge: impl FnOnce(&Snapshot) -> T) -> T {
         let config = load("surus.yml".as_ref(), FILE, &Default::default()).expect("it is sound");
         let (dynamic, local) = (Dynamic::from_value(Some(stored)), LocalView::default());
@@ -82,7 +83,7 @@ mod tests {
         json!({"postgresql": {"pg_hba": lines}})
     }
 
-    /// Surus reaches its own server from 127.0.0.1.
+    /// Surus connects to its server from 127.0.0.1.
     #[test]
     fn rules_that_shut_surus_out_are_refused() {
         let (closed, open) = (

@@ -1,4 +1,5 @@
-//! The end of a pause: leaders that nobody hears, and primaries that were made by hand.
+//! Checks requests to end a pause, taking into account unreachable leaders and manually created
+//! primaries.
 use std::fmt;
 
 use serde_json::{Map, Value};
@@ -12,10 +13,12 @@ use crate::patroni::Answer;
 use crate::patroni::snapshot::{Snapshot, answering};
 use crate::postgres::wal::lsn::Lsn;
 
-/// The lease of the leader that the operator says is down; `body` names it under `leader`.
+/// Returns the lease epoch of the leader that the operator declares down. `body` names it under
+/// `leader`.
 ///
 /// # Errors
-/// It is not the one that is waited for, or it is connected: then its own word counts.
+/// Returns an error if the pause is not waiting for that member, or the member is connected and can
+/// therefore report its own state.
 pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<u64, Answer> {
     let cluster = &snapshot.view.cluster;
     let named = body.get("leader").and_then(Value::as_str).unwrap_or_default();
@@ -39,7 +42,8 @@ pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Re
     Ok(lease.epoch)
 }
 
-/// The same of a leader whose lease is over, and which may go on by `failsafe_mode`.
+/// Performs the same check for a leader whose lease has expired but which may be continuing in
+/// `failsafe_mode`.
 fn last_leader_that_is_down(snapshot: &Snapshot, named: &str) -> Result<u64, Answer> {
     let cluster = &snapshot.view.cluster;
     let last = cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref());
@@ -59,9 +63,10 @@ fn last_leader_that_is_down(snapshot: &Snapshot, named: &str) -> Result<u64, Ans
     }
 }
 
-/// A PostgreSQL that runs as a primary beside the leader's; in a pause a hand can make one.
+/// A PostgreSQL server that runs as a primary in addition to the leader. One can be created
+/// manually during a pause.
 pub struct SecondPrimary<'a> {
-    /// Name of its member.
+    /// The name of the member.
     pub name: &'a str,
     timeline: u32,
     at: Lsn,
@@ -73,7 +78,7 @@ impl fmt::Display for SecondPrimary<'_> {
     }
 }
 
-/// As [`beside_the_leader`], of the members that are connected.
+/// Like [`beside_the_leader`], but considers only connected members.
 pub fn second_primaries<'a>(snapshot: &Snapshot<'a>) -> Vec<SecondPrimary<'a>> {
     beside_the_leader(&snapshot.view.cluster, |id| {
         let heard = snapshot.heard(id).filter(|_| snapshot.is_connected(id));
@@ -81,9 +86,10 @@ pub fn second_primaries<'a>(snapshot: &Snapshot<'a>) -> Vec<SecondPrimary<'a>> {
     })
 }
 
-/// The members that run as primaries of this cluster although another one leads, or none; the leader's own PostgreSQL
-/// may have been stopped by hand. Only in a pause: at any other time such a server is stopped at once. `facts` gives
-/// the latest facts of a member that can be heard.
+/// Returns the members other than the leader that run as primaries of this cluster. There may be no
+/// leader, or its PostgreSQL may have been stopped manually. The result is empty outside a pause,
+/// when such a server is stopped immediately. `facts` returns the latest facts of a reachable
+/// member.
 pub fn beside_the_leader<'a>(
     cluster: &'a ClusterState,
     facts: impl Fn(RaftId) -> Option<&'a Facts>,
@@ -105,11 +111,12 @@ pub fn beside_the_leader<'a>(
     primaries
 }
 
-/// The end of a pause, by this change of the configuration: it demotes each that runs as a primary beside
-/// the leader, and the operator has to name them.
+/// Checks whether this configuration change may end the pause. Resuming demotes every primary other
+/// than the leader, so the operator must name each of them.
 ///
 /// # Errors
-/// A primary that `demote` does not name, or two of which one has to lead first.
+/// Returns an error if `demote` omits such a primary, or if there are two of which one must become
+/// the leader first.
 pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<(), Answer> {
     let resumes = snapshot.dynamic.pause && !Dynamic::from_value(Some(next)).pause;
     let second = second_primaries(snapshot);
@@ -148,10 +155,13 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     ))
 }
 
-/// Without a leader all of them would become standbys, and the next leader goes on from one of them. Another one on its
-/// timeline would then follow it, with commits of its own, if its node has not noted them: a standby does not show that
-/// it was a primary. Nor do notes suffice, or histories that differ: a standby that runs is pointed to the new leader
-/// before the two are compared, and PostgreSQL streams by the number of the timeline alone.
+/// Rejects a resume if there is no reachable leader and two primaries are on the same timeline.
+///
+/// All of them would become standbys, and one would become the next leader. The other would then
+/// follow it despite having its own commits, unless its node had recorded them, because a standby
+/// does not show that it was a primary. Such records and differing histories are not sufficient
+/// either. A running standby is pointed at the new leader before the two are compared, and
+/// PostgreSQL streams based on the timeline ID alone.
 fn can_be_told_apart(snapshot: &Snapshot, second: &[SecondPrimary]) -> Result<(), Answer> {
     let cluster = &snapshot.view.cluster;
     let leads = cluster.lease.as_ref().is_some_and(|lease| snapshot.is_connected(lease.holder));

@@ -1,26 +1,27 @@
-//! `POST /reinitialize`: the conditions of a rebuild, and its options.
+//! Checks the preconditions and options of `POST /reinitialize`.
 use serde_json::{Map, Value};
 
 use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// The operator's order.
+/// A reinitialization request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reinit {
-    /// Cancel the running task instead of being refused because of it.
+    /// Whether to cancel the running task instead of being refused because of it.
     pub force: bool,
-    /// Copy from the leader, not from a clonefrom member or a backup.
+    /// Whether to copy from the leader instead of a clonefrom member or a backup.
     pub from_leader: bool,
-    /// Surus's own: only this method; `None`: all that are configured.
+    /// A Surus extension: the only method to use, or `None` for all configured methods.
     pub method: Option<String>,
-    /// Surus's own: only from this member; `None`: any suitable one.
+    /// A Surus extension: the only member to copy from, or `None` for any suitable member.
     pub source: Option<String>,
-    /// Surus's own: overrides `keep_data` of the methods; `None`: as configured.
+    /// A Surus extension: an override for the methods' `keep_data`, or `None` for the configured
+    /// value.
     pub keep_data: Option<bool>,
 }
 
-/// The checks that need nothing but the view.
+/// Parses the request and performs the checks that need only the view.
 pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, Answer> {
     if snapshot.facts().is_some_and(|facts| !facts.has_postgres) {
         let text = "this node is a witness: it has no PostgreSQL to reinitialize";
@@ -46,7 +47,8 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
     }
 }
 
-/// The reason why this cannot be done as ordered, found before anything is stopped for it.
+/// Returns the reason why the request cannot be executed, if any. The check runs before anything is
+/// stopped.
 fn fault(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let methods = snapshot.config.postgresql.as_ref().map(|p| p.create_replica_methods.as_slice());
     let methods = methods.unwrap_or_default();
@@ -84,7 +86,8 @@ fn text(value: Option<&Value>, key: &str) -> Result<Option<String>, Answer> {
     }
 }
 
-/// A boolean in any of Patroni's spellings; anything else is refused, because this request deletes data.
+/// Parses a boolean in any of Patroni's spellings. Any other value is rejected, because this
+/// request deletes data.
 pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
     let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
     let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));

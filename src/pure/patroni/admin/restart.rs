@@ -1,4 +1,4 @@
-//! `POST /restart`: the conditions in its body, and whether this node meets them.
+//! Parses the conditions in the body of `POST /restart`, and checks whether this node meets them.
 use serde_json::{Map, Value, json};
 
 use super::schedule;
@@ -6,26 +6,28 @@ use crate::patroni::Answer;
 use crate::patroni::format::units;
 use crate::patroni::snapshot::Snapshot;
 
-/// Key of the server's start in a schedule, which is about that server and not about the next one.
+/// The key of the postmaster start time in a schedule. A schedule applies only to that server run,
+/// not to a later one.
 pub const STARTED: &str = "postmaster_start_time";
 
-/// A restart that was understood.
+/// A parsed restart request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restart {
-    /// Time of the restart, ISO 8601; `None`: now.
+    /// The time of the restart in ISO 8601 format, or `None` for an immediate restart.
     pub schedule: Option<String>,
-    /// Only if the server has this role, in Patroni's words; `None`: any.
+    /// The role, by Patroni's name, that the server must have. `None` matches any role.
     pub role: Option<String>,
-    /// Only if the server is older than this release, as text and as PostgreSQL's number; `None`:
-    /// any.
+    /// The release that the server must be older than, as text and as PostgreSQL's version number.
+    /// `None` matches any version.
     pub postgres_version: Option<(String, u32)>,
-    /// Limit of the start in ms; `None`: the usual one.
+    /// The start timeout in ms, or `None` for the default.
     pub timeout_ms: Option<u64>,
-    /// Only if a restart is pending.
+    /// Whether to restart only if a restart is pending.
     pub restart_pending: bool,
 }
 
-/// Reads the body key by key, in its own order; the first wrong one is the answer.
+/// Parses the keys of the body in their given order, and returns an error for the first invalid
+/// one.
 pub fn parse(body: &Map<String, Value>, now_epoch_s: u64) -> Result<Restart, Answer> {
     let mut restart = Restart::default();
     for (key, value) in body {
@@ -67,7 +69,8 @@ fn role(text: String) -> Result<String, Answer> {
     }
 }
 
-/// `15.4` or `9.6.2` as PostgreSQL numbers its releases; two parts from 10 on, three before.
+/// Converts `15.4` or `9.6.2` to PostgreSQL's version number. Versions have two parts from 10
+/// onward, and three parts before that.
 pub fn version(text: &str) -> Option<u32> {
     let digits = |part: &&str| !part.is_empty() && part.len() <= 2;
     let parts: Vec<&str> = text.split('.').collect();
@@ -80,7 +83,7 @@ pub fn version(text: &str) -> Option<u32> {
     }
 }
 
-/// This node meets the conditions now.
+/// Returns true if this node currently meets the conditions.
 pub fn applies(restart: &Restart, snapshot: &Snapshot) -> bool {
     let role = snapshot.facts().map(|facts| facts.role.text()).unwrap_or_default();
     let version = snapshot.sql().map_or(0, |sql| sql.server_version);
@@ -90,7 +93,7 @@ pub fn applies(restart: &Restart, snapshot: &Snapshot) -> bool {
         && (!restart.restart_pending || pending)
 }
 
-/// The body of `scheduled_restart` as members show it: the schedule and its conditions.
+/// Returns the value of `scheduled_restart` that members report: the schedule and its conditions.
 pub fn scheduled(restart: &Restart) -> Option<Value> {
     let mut value = json!({"schedule": restart.schedule.as_deref()?});
     if let Some(role) = &restart.role {
@@ -100,7 +103,7 @@ pub fn scheduled(restart: &Restart) -> Option<Value> {
         value["postgres_version"] = text.as_str().into();
     }
     if let Some(ms) = restart.timeout_ms {
-        // A limit of 0 s would give the lease away at once.
+        // Round up, because a timeout of 0 s would release the lease immediately.
         value["timeout"] = ms.div_ceil(1000).into();
     }
     if restart.restart_pending {
@@ -109,7 +112,7 @@ pub fn scheduled(restart: &Restart) -> Option<Value> {
     Some(value)
 }
 
-/// A node's own schedule in `/patroni`, where Patroni leaves out which start of the server it is about.
+/// Returns a node's schedule as shown in `/patroni`, where Patroni omits the postmaster start time.
 pub fn shown(schedule: &Value) -> Value {
     let mut shown = schedule.clone();
     if let Some(keys) = shown.as_object_mut() {
@@ -118,7 +121,7 @@ pub fn shown(schedule: &Value) -> Value {
     shown
 }
 
-/// The conditions of a schedule that [`scheduled`] wrote.
+/// Parses the conditions of a schedule written by [`scheduled`].
 pub fn of_schedule(value: &Value) -> Restart {
     let text = |key: &str| value[key].as_str().map(str::to_owned);
     Restart {

@@ -1,4 +1,4 @@
-//! Times of scheduled actions: timestamps with an offset, in the future.
+//! Parses the times of scheduled actions, which must have a UTC offset and be in the future.
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
@@ -6,9 +6,10 @@ use jiff::tz::Offset;
 
 use crate::patroni::Answer;
 
-/// Checks a schedule and gives it back as ISO 8601 with its offset.
+/// Validates a schedule and returns it in ISO 8601 format with its offset.
 ///
-/// `now_epoch_s` is the wall clock in seconds since 1970; `action` is `switchover` or `restart`.
+/// `now_epoch_s` is the wall-clock time in seconds since the Unix epoch. `action` is `switchover`
+/// or `restart`.
 pub fn check(text: &str, now_epoch_s: u64, action: &str) -> Result<String, Answer> {
     let unparsable = || {
         Answer::new(
@@ -31,8 +32,9 @@ pub fn check(text: &str, now_epoch_s: u64, action: &str) -> Result<String, Answe
     Ok(isoformat(civil, offset))
 }
 
-/// A time as people write it, and its offset, if it has one; a time alone is one of `today`, the date at that offset.
-/// `None`: it is no time.
+/// Parses a timestamp in a common human format, and returns it with its offset, if it has one. A
+/// time without a date is on `today`, the current date at that offset. Returns `None` if the text
+/// is not a time.
 pub fn read(
     text: &str,
     today: impl Fn(Option<Offset>) -> Date,
@@ -51,7 +53,8 @@ pub fn read(
     Some((DateTime::from_parts(today(offset), pieces.time()?), offset))
 }
 
-/// The time with its offset right behind it, and `UTC` as an offset: `date` writes a blank between them, or the name.
+/// Joins the offset to the time and converts `UTC` to an offset, because `date` prints a space
+/// before the offset or a zone name.
 fn joined(text: &str) -> String {
     match text.rsplit_once(' ') {
         Some((time, "UTC" | "GMT" | "Z")) => format!("{}Z", time.trim_end()),
@@ -62,14 +65,14 @@ fn joined(text: &str) -> String {
     }
 }
 
-/// The time with two digits for its hour, as the standard has them.
+/// Pads the hour to two digits, as ISO 8601 requires.
 fn padded(text: String) -> String {
     let hour_ends = text.find(':').unwrap_or_default();
     let hour = text[..hour_ends].rfind([' ', 'T', 't']).map_or(0, |at| at + 1);
     if hour_ends - hour == 1 { format!("{}0{}", &text[..hour], &text[hour..]) } else { text }
 }
 
-/// As Python's `isoformat` prints it: microseconds only where there are some.
+/// Formats a timestamp like Python's `isoformat`, with microseconds only if they are nonzero.
 pub fn isoformat(civil: DateTime, offset: Offset) -> String {
     let micros = civil.subsec_nanosecond() / 1000;
     let seconds = civil.strftime("%Y-%m-%dT%H:%M:%S");

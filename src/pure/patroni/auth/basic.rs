@@ -1,9 +1,9 @@
-//! HTTP basic authentication: the header both sides agree on.
+//! Builds and checks the header of HTTP basic authentication.
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::config::{Credentials, RestRole};
 
-/// The reason why a request is refused, with the text of its answer.
+/// The reason why a request is refused, which determines the response text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Missing,
@@ -19,14 +19,15 @@ impl Refusal {
     }
 }
 
-/// The value of `Authorization` for these credentials.
+/// Returns the value of the `Authorization` header for these credentials.
 pub fn header(credentials: &Credentials) -> String {
     let password = credentials.password.as_ref().map_or("", |secret| secret.0.as_str());
     let pair = format!("{}:{password}", credentials.username);
     format!("Basic {}", BASE64_STANDARD.encode(pair))
 }
 
-/// Compares in a time that does not depend on where the texts differ.
+/// Checks the received header against `credentials`, in a time that does not depend on where they
+/// differ.
 pub fn check(received: Option<&[u8]>, credentials: &Credentials) -> Result<(), Refusal> {
     let received = received.ok_or(Refusal::Missing)?;
     let expected = header(credentials);
@@ -35,10 +36,11 @@ pub fn check(received: Option<&[u8]>, credentials: &Credentials) -> Result<(), R
     if same_length && differing == 0 { Ok(()) } else { Err(Refusal::Wrong) }
 }
 
-/// Finds whose header it is. All are compared, so that the time says nothing about who exists.
+/// Returns the login that matches the header. All logins are compared, so that the timing does not
+/// reveal which users exist.
 ///
 /// # Errors
-/// No header, or nobody's.
+/// Returns an error if the header is missing or matches no login.
 pub fn who<'a>(
     received: Option<&[u8]>,
     logins: impl Iterator<Item = (&'a Credentials, RestRole)>,
@@ -63,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_header_is_the_standards() {
-        // The example of RFC 7617.
+        // The example from RFC 7617.
         assert_eq!(header(&user("Aladdin", "open sesame")), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     }
 

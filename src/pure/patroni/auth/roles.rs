@@ -1,19 +1,20 @@
-//! Which user may change what over REST (`restapi.users`).
+//! Defines which changes each REST API user may make (`restapi.users`).
 use serde_json::{Map, Value};
 
 use crate::config::RestRole;
 use crate::patroni::Answer;
 
-/// The reads whose answer depends on who asks, by the first segment of the path. The interface checks the login of no
-/// other one, and clients send it with these alone.
+/// The first path segments of the reads whose response depends on the user. The server checks the
+/// login of no other read, and clients send it only with these.
 pub const READS_BY_LOGIN: [&str; 6] = ["config", "dcs", "doctor", "dump", "events", "snapshot"];
 
-/// True where a login changes the answer.
+/// Returns true if a login affects the response.
 pub fn depends_on_login(method: &str, segment: &str) -> bool {
     method != "GET" || READS_BY_LOGIN.contains(&segment)
 }
 
-/// The role that a change needs, by method and first segment of the path; `None`: there is no such change.
+/// Returns the role required for a change, identified by its method and first path segment. Returns
+/// `None` if there is no such change.
 pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
     Some(match (method, segment) {
         ("PUT", "config") | ("POST", "check-config") | ("DELETE", "members") => RestRole::Admin,
@@ -21,7 +22,7 @@ pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
         ("POST", "sigterm" | "failsafe" | "promote-cluster" | "rekey" | "upgrade") => {
             RestRole::Admin
         }
-        // Only `pause`, which `may_patch` sees to.
+        // An operator may patch only `pause`, which `may_patch` enforces.
         ("PATCH", "config") => RestRole::Operator,
         ("POST", "reload" | "failover" | "leader-is-down") => RestRole::Operator,
         ("POST", "arbiter") => RestRole::Operator,
@@ -30,7 +31,7 @@ pub fn needed(method: &str, segment: &str) -> Option<RestRole> {
     })
 }
 
-/// Fails where a change needs more than the user's role.
+/// Returns an error if the change requires a higher role than the user has.
 pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
     let needed = needed(method, segment).unwrap_or(RestRole::Admin);
     if role >= needed {
@@ -41,7 +42,7 @@ pub fn may(role: RestRole, method: &str, segment: &str) -> Result<(), Answer> {
     Err(Answer::new(403, text))
 }
 
-/// Fails where an operator changes more of the configuration than the pause.
+/// Returns an error if a non-admin patches any configuration key other than `pause`.
 pub fn may_patch(role: RestRole, patch: &Map<String, Value>) -> Result<(), Answer> {
     match patch.keys().find(|key| *key != "pause") {
         Some(key) if role < RestRole::Admin => {

@@ -1,6 +1,6 @@
-//! JSON the way Python writes it: `", "` and `": "` between things, ASCII only.
+//! Serializes JSON as Python does, with `", "` and `": "` as separators and only ASCII characters.
 //!
-//! Clients of Patroni compare bodies as text more often than they should.
+//! Patroni's clients often compare response bodies as text.
 use std::io;
 
 use serde::Serialize;
@@ -49,7 +49,7 @@ impl Formatter for Python {
     }
 }
 
-/// The value in one line, as Python's `json.dumps` prints it.
+/// Returns the value on one line, formatted like Python's `json.dumps`.
 pub fn dumps(value: &Value) -> String {
     let mut out = Vec::new();
     value

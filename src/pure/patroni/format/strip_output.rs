@@ -1,13 +1,15 @@
-//! Removal of the output of programs: reads need no password, and a program may print any secret.
+//! Removes the output of external commands from response bodies, because reads need no password and
+//! a command may print secrets.
 use serde_json::Value;
 
-/// Words that precede the output of a program that failed.
+/// The phrases that precede the output of a failed command.
 pub const MARKS: [&str; 3] =
     ["ended with exit code ", "was killed by signal ", "did not end within "];
-/// Key of the lines that a program printed last.
+/// The JSON key that holds the last output lines of a command.
 const LINES: &str = "last_lines";
 
-/// Cuts every text of `value` off where the output of a program begins, and empties lists of lines.
+/// Truncates every string in `value` where the output of a command begins, and empties the lists of
+/// output lines.
 pub fn remove(value: &mut Value) {
     match value {
         Value::String(text) => text.truncate(told(text).len()),
@@ -20,7 +22,8 @@ pub fn remove(value: &mut Value) {
     }
 }
 
-/// The step and how it ended.
+/// Returns the part of `text` that names the failed step and how it ended, without the command's
+/// output.
 fn told(text: &str) -> &str {
     let said = MARKS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
     let end = said.and_then(|at| Some(at + text[at..].find(": ")?));

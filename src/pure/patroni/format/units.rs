@@ -1,26 +1,28 @@
-//! Numbers with units: `16MB` and `30min` in requests, which the configuration's own reader reads, and times in bodies.
+//! Parses quantities with units in requests, such as `16MB` and `30min`, using the configuration
+//! parser. Also formats durations for response bodies.
 use serde_json::Value;
 
 use crate::cluster::Millis;
 use crate::config::value::scalar::parse_int;
 
-/// Bytes: an integer (a sign is allowed), bare or in kB, MB, GB, TB.
+/// Parses a size in bytes: an optionally signed integer, without a unit or in kB, MB, GB or TB.
 pub fn bytes(text: &str) -> Option<i64> {
     parse_int(&Value::from(text), Some("B"))
 }
 
-/// Milliseconds out of a number of seconds, bare or in us, ms, s, min, h, d.
+/// Parses a duration and returns milliseconds. The number is in seconds unless it has the unit us,
+/// ms, s, min, h or d.
 pub fn milliseconds(text: &str) -> Option<i64> {
     let seconds = parse_int(&Value::from(text), None).and_then(|s| s.checked_mul(1000));
     seconds.or_else(|| parse_int(&Value::from(text), Some("ms")))
 }
 
-/// `4.1 s`
+/// Formats a duration, for example `4.1 s`.
 pub fn seconds(ms: Millis) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
 
-/// `4.1 s ago`
+/// Formats an age, for example `4.1 s ago`.
 pub fn ago(ms: Millis) -> String {
     format!("{} ago", seconds(ms))
 }

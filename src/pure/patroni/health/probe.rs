@@ -1,17 +1,18 @@
-//! The two probes of container platforms: is the daemon alive, is this node ready for clients.
+//! The liveness and readiness probes for container platforms.
 use super::{Query, parameter};
 use crate::patroni::format::units;
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::standby;
 use crate::postgres::state::Role;
 
-/// The daemon still turns. In a pause always: a container platform would end PostgreSQL together with a daemon that
-/// hangs.
+/// Returns true if the daemon is making progress. Always returns true during a pause, because a
+/// container platform would kill PostgreSQL together with a hung daemon.
 pub fn liveness(snapshot: &Snapshot) -> bool {
     snapshot.view.cluster.pause_is_in_force() || turns(snapshot)
 }
 
-/// This node's view was renewed recently enough. No SQL, no Raft.
+/// Returns true if this node's view was updated recently enough. The check involves neither SQL nor
+/// Raft.
 pub fn turns(snapshot: &Snapshot) -> bool {
     let primary = snapshot.facts().is_some_and(|f| f.role == Role::Primary && f.postmaster_alive);
     let patience_ms = snapshot.dynamic.ttl_ms * if primary { 1 } else { 2 };
@@ -19,9 +20,9 @@ pub fn turns(snapshot: &Snapshot) -> bool {
     next_loop.saturating_add(patience_ms) > snapshot.now
 }
 
-/// A leader always is, unless it leads a standby cluster whose remote is a foreign cluster: then
-/// its data grows old, and only this probe shows it. A replica is when it streams and is close
-/// enough behind.
+/// Returns true if this node is ready for clients. A replica is ready if it is streaming and its
+/// lag is within the limit. A leader is always ready, unless it is a standby leader whose remote is
+/// a foreign cluster. Its data then becomes stale, which only this probe reveals.
 pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.lease() {
         return !standby::follows_a_stranger(snapshot);

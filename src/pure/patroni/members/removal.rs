@@ -1,24 +1,25 @@
-//! The terms of `DELETE /members/NAME`, as its query has them.
+//! Parses the query options of `DELETE /members/NAME`.
 use serde_json::Value;
 
 use crate::patroni::Answer;
 use crate::patroni::admin::reinit::flag;
 
-/// What a request for a removal says beside the member's name.
+/// The options of a removal request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removal {
-    /// Also a member that answers is removed.
+    /// Whether to remove the member even if it is responding.
     pub even_if_alive: bool,
-    /// None is removed: the answer says whether it may be.
+    /// Whether to only report if the member may be removed, without removing it.
     pub dry_run: bool,
 }
 
 impl Removal {
-    /// Reads a query as it was sent. A parameter without `=` is a yes, as `surus ctl` sends it.
+    /// Parses a raw query string. A parameter without `=` means true, which is how `surus ctl`
+    /// sends it.
     ///
     /// # Errors
-    /// An unknown parameter, or a value that is neither yes nor no. Taken for either answer, a slip in one of the two
-    /// could remove a member that runs.
+    /// Returns an error for an unknown parameter or a value that is not a boolean. If either were
+    /// given a default, a typo could remove a running member.
     pub fn asked(query: &str) -> Result<Removal, Answer> {
         let mut removal = Removal::default();
         for part in query.split('&').filter(|part| !part.is_empty()) {
@@ -42,7 +43,8 @@ impl Removal {
 mod tests {
     use super::*;
 
-    /// `even_if_alive=flase` removed a member that runs, and `dryrun` one that was only asked about.
+    /// `even_if_alive=flase` must not remove a running member, and `dryrun` must not turn a check
+    /// into a removal.
     #[test]
     fn only_a_plain_yes_removes_a_member_that_answers() {
         let asked = |query: &str| {

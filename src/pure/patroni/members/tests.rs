@@ -5,7 +5,7 @@ use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, load};
 use crate::view::{Heard, LocalView, PeerView};
 
-/// Four voters, the last of which was silent for `silent_ms`.
+/// Returns a view of four voters, the last of which has been silent for `silent_ms`.
 fn view(silent_ms: u64, connected: bool) -> View {
     let mut view = View { now: 100_000, own_id: 1, own_name: "n1".into(), ..View::default() };
     for id in 1..=4u64 {
@@ -69,7 +69,8 @@ fn a_dead_voter_is_named_and_what_may_still_fail_is_said() {
     assert!(said(&witnesses).ends_with("only n1 holds data"), "{}", said(&witnesses));
 }
 
-/// A slow disk costs the lease, and only the member itself can measure it.
+/// A slow disk can cause the lease to be lost, and only the member itself can measure its write
+/// latency.
 /// Spec: CON-5.
 #[test]
 fn the_slowest_write_of_each_log_is_shown() {
@@ -102,7 +103,7 @@ fn who_is_heard_is_not_removed_and_nothing_is_without_a_quorum() {
     assert!(code == 503 && said.starts_with("no quorum"), "{said}");
 }
 
-/// `surus ctl` tells by this what a removal that insists would come to.
+/// `surus ctl` uses this field to predict the result of a forced removal.
 #[test]
 fn a_member_shows_why_it_cannot_be_removed() {
     let mut view = view(0, true);
@@ -130,7 +131,7 @@ fn a_vote_that_the_others_need_is_not_taken() {
     assert_eq!(asked(&two, "n1", false), Err(409), "the last one");
 }
 
-/// The log has both until the former one is removed.
+/// The Raft log contains both members until the former one is removed.
 #[test]
 fn of_two_members_with_one_name_the_one_that_answers_counts() {
     let mut view = view(0, true);
@@ -142,7 +143,7 @@ fn of_two_members_with_one_name_the_one_that_answers_counts() {
     assert_eq!(with(&view, |snapshot| to_vote(snapshot, "n3", true)), Ok(3));
 }
 
-/// The next arbiter has to decide at once, also when the leader is lost.
+/// The next arbiter must be able to make decisions immediately, including when the leader is lost.
 #[test]
 fn the_arbiter_moves_to_a_voter_that_can_decide_at_once() {
     let mut view = view(90_000, false);
@@ -163,7 +164,7 @@ fn the_arbiter_moves_to_a_voter_that_can_decide_at_once() {
     assert!(refused(&view, 21, "n2", "it leads, and its loss would cost both"));
 }
 
-/// A node whose disk was lost is back under its name.
+/// A node that lost its disk has rejoined under the same name.
 #[test]
 fn of_two_members_with_one_name_the_dead_one_is_removed() {
     let mut view = view(90_000, false);

@@ -1,8 +1,9 @@
-//! The ends of the certificates that a node shows (SEC-29): one that is not renewed shuts its clients out.
+//! Reports the expiry times of a node's certificates (SEC-29). An expired certificate locks out its
+//! clients.
 use super::{Page, Snapshot};
 
-/// The key or the file in `raft.data_dir` that has each of them, and the last second, counted from 1970, at which it
-/// counts.
+/// Returns, for each certificate, its configuration key or file in `raft.data_dir`, and its last
+/// valid second since the Unix epoch.
 pub fn shown(snapshot: &Snapshot) -> Vec<(&'static str, i64)> {
     let is_named = snapshot.config.restapi.tls.is_some();
     let rest = if is_named { "restapi.certfile" } else { "rest.pem" };

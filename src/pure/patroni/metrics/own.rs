@@ -1,4 +1,5 @@
-//! The series that Patroni does not have: Raft, the lease, the guard, changes of leader, copies.
+//! The series that Patroni does not have: Raft, the lease, the guard, leader changes and replica
+//! builds.
 use super::super::snapshot::Snapshot;
 use super::{Page, certificates};
 use crate::patroni::admin::pause;
@@ -51,7 +52,8 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     certificates::ends(page, snapshot);
 }
 
-/// The phases of the last change of leader that were seen, and what new leaders lacked.
+/// Adds the observed phases of the last leader change, and the amount of WAL lost in leader
+/// changes.
 fn leader_change(page: &mut Page, snapshot: &Snapshot) {
     let change = snapshot.view.cluster.leader_changes.last();
     let seen = change.into_iter().flat_map(|change| change.phases.named());
@@ -70,7 +72,8 @@ fn leader_change(page: &mut Page, snapshot: &Snapshot) {
     );
 }
 
-/// A replica build: always there, so that an alert can be written before the first one.
+/// Adds the replica build series. They are always present, so that alerts can be written before the
+/// first build.
 fn build(page: &mut Page, snapshot: &Snapshot) {
     let build = snapshot.facts().and_then(|facts| facts.build.clone());
     page.flag("surus_replica_build", "1 while a replica build is under way.", build.is_some());

@@ -17,7 +17,7 @@ fn a_patch_merges_deep_and_null_deletes() {
     assert_eq!(patched(&json!({"a": {"b": 1}}), &json!({"a": 5})), json!({"a": 5}));
 }
 
-/// The value of before won, for the order of the alphabet.
+/// Otherwise the old value could win, depending on alphabetical order.
 #[test]
 fn a_parameter_replaces_itself_in_another_spelling() {
     let before = json!({"postgresql": {"parameters": {"timezone": "UTC", "jit": "on"}, "a": 3}});
@@ -63,7 +63,8 @@ fn a_wrong_type_names_its_key() {
     assert!(refusal(json!({"ttl": 1})).starts_with("ttl must be an integer of at least 2"));
 }
 
-/// By a slip `failsafe_mode` would be off, and a data directory be removed that was to be kept.
+/// Otherwise a typo could disable `failsafe_mode`, or remove a data directory that was meant to be
+/// kept.
 #[test]
 fn no_key_takes_what_it_cannot_mean() {
     for key in Dynamic::KEYS {
@@ -78,7 +79,7 @@ fn no_key_takes_what_it_cannot_mean() {
     }
 }
 
-/// A primary cluster stepped down, and followed port 5432 of that host.
+/// Otherwise a primary cluster would step down and follow port 5432 of that host.
 #[test]
 fn a_slip_in_the_port_of_the_remote_is_refused() {
     let remote =
@@ -124,7 +125,7 @@ fn a_slot_is_named_as_postgresql_takes_it() {
     assert_eq!(check(good.as_object().expect("an object")), Ok(()), "null takes one away");
 }
 
-/// They were stored, and no consumer found its slot.
+/// Otherwise such slots would be stored, and no consumer would find its slot.
 /// Spec: SL-8.
 #[test]
 fn a_slot_that_no_node_could_make_is_refused() {
@@ -166,7 +167,7 @@ fn a_key_without_effect_is_told_once() {
     assert_eq!(warnings(Some(&after), &before), [""; 0]);
 }
 
-/// What the nodes read in any case is stored in any case.
+/// Values that the nodes parse case-insensitively are accepted in any case.
 /// Spec: QC-57.
 #[test]
 fn words_are_taken_in_any_case() {

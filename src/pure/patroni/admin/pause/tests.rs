@@ -1,4 +1,4 @@
-//! Primaries that were made by hand in a pause.
+//! Tests the handling of primaries that were created manually during a pause.
 use serde_json::json;
 
 use super::*;
@@ -79,7 +79,7 @@ fn a_pause_ends_beside_a_second_primary_only_when_the_operator_names_it() {
     assert!(refused(&view).ends_with("failover --candidate n2 --leader-is-down n1"));
 }
 
-/// Each has commits that no other member has.
+/// Each of these primaries has commits that no other member has.
 /// Spec: PA-54.
 #[test]
 fn every_second_primary_has_to_be_named() {
@@ -91,7 +91,8 @@ fn every_second_primary_has_to_be_named() {
     assert_eq!(resumes(&["n2", "n1"]), Ok(()));
 }
 
-/// The next leader goes on from one of them, and the other one would have followed it with its own commits.
+/// One of them would become the next leader, and the other would follow it despite having its own
+/// commits.
 #[test]
 fn of_two_on_one_timeline_one_leads_before_the_pause_ends() {
     let resumes = |view: &View| {
