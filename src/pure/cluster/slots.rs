@@ -1,6 +1,6 @@
-//! Replication slots: those that no member and no configuration claims hold WAL until the disk is
-//! full; those of a replica stand where the leader's stand, so that a member that is away while the
-//! leader changes goes on where it was.
+//! Decides how replication slots are maintained. Slots that no member and no configuration claims
+//! would retain WAL until the disk is full. The slots on a replica track the leader's slots, so
+//! that a member that is down during a leader change can resume where it stopped.
 pub mod cascade;
 pub mod logical;
 pub mod replica;
@@ -16,20 +16,20 @@ use super::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::wal::lsn::Lsn;
 
-/// The change that a slot for another node needs here.
+/// The action required on a local slot that is kept for another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Create it with WAL reserved, which begins at the last restartpoint.
+    /// Create the slot with WAL reserved from the last restartpoint.
     Make,
-    /// Drop and create it: it stands where it must not.
+    /// Drop and recreate the slot, because its position is invalid.
     Remake,
-    /// Move it forwards, to this position.
+    /// Advance the slot to this LSN.
     Advance(Lsn),
 }
 
-/// The next step of a slot that a leader keeps for another node. `has`: position up to which that
-/// node has our WAL on its disk; `None`: that is not known. A member that streams from another one
-/// never uses its slot here, which would hold WAL for ever (SL-3, SL-42).
+/// Returns the next action for a slot that the leader keeps for another node. `has` is the LSN up
+/// to which that node has flushed the leader's WAL, or `None` if unknown. A cascading member never
+/// uses its slot on the leader, so the slot would otherwise retain WAL indefinitely (SL-3, SL-42).
 pub fn leaders_step(own: Option<&Slot>, has: Option<Lsn>) -> Option<Step> {
     let Some(own) = own else { return Some(Step::Make) };
     if own.active || !own.physical {
@@ -41,17 +41,17 @@ pub fn leaders_step(own: Option<&Slot>, has: Option<Lsn>) -> Option<Step> {
     has.filter(|at| *at > own.restart_lsn).map(Step::Advance)
 }
 
-/// Position up to which a standby has the WAL of this primary on its disk; `None`: it does not say,
-/// or follows another timeline.
+/// Returns the LSN up to which a standby has flushed this primary's WAL, or `None` if it reports no
+/// position or is on another timeline.
 pub fn holds(theirs: Option<&SqlFacts>, ours: &SqlFacts) -> Option<Lsn> {
     let theirs = theirs.filter(|sql| sql.in_recovery && sql.timeline == ours.timeline)?;
     Some(theirs.position()).filter(|at| *at > Lsn(0))
 }
 
-/// The next step of a slot that no client uses on a replica. `leaders`: position of the leader's slot of
-/// this name; `None` where it has none that holds WAL. `redo`: beginning of our last restartpoint,
-/// before which no WAL is sure to be kept; `replayed`: beyond it no slot can be moved. Never beyond
-/// the leader's (SL-3, SL-41).
+/// Returns the next action for an inactive slot on a replica. `leaders` is the position of the
+/// leader's slot of the same name, or `None` if no such slot retains WAL. `redo` is the start of
+/// the last local restartpoint, before which WAL may have been removed. A slot cannot be advanced
+/// beyond `replayed`, and is never advanced beyond the leader's slot (SL-3, SL-41).
 pub fn replicas_step(
     own: Option<&Slot>,
     leaders: Option<Lsn>,
@@ -70,16 +70,17 @@ pub fn replicas_step(
     (to > own.restart_lsn).then_some(Step::Advance(to))
 }
 
-/// The slots that are unclaimed, each with the time since when, and those among them that were told again when half of
-/// their time had passed.
+/// The unclaimed slots with the time at which each was first seen, and the slots that were reported
+/// again after half of `member_slots_ttl`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Orphans(BTreeMap<String, Millis>, BTreeSet<String>);
 
 impl Orphans {
-    /// Slots without a client that no member and no key of the dynamic configuration claims: those to tell of, at first
-    /// and when half of their time has passed, and those due to be dropped. Of the logical ones only `made` counts:
-    /// those that `slots` once had created (SL-5, SL-43). In a pause there are none, and the time of all begins anew
-    /// after it (PA-43).
+    /// Finds inactive slots that neither a member nor the dynamic configuration claims. Returns the
+    /// slots to report and the slots to drop. A slot is reported when it is first seen and again
+    /// after half of its time. Logical slots are considered only if the `slots` section created
+    /// them, as indicated by the predicate (SL-5, SL-43). During a pause nothing is returned, and
+    /// all timers restart afterwards (PA-43).
     pub fn look(
         &mut self,
         paused: bool,
@@ -120,7 +121,7 @@ impl Orphans {
         (told, due)
     }
 
-    /// The time in ms after which this slot is dropped, unless it is claimed.
+    /// Returns the time in ms until this slot is dropped, unless it is claimed.
     pub fn left_ms(&self, name: &str, dynamic: &Dynamic, now: Millis) -> Millis {
         let since = self.0.get(name).copied().unwrap_or(now);
         (since + dynamic.member_slots_ttl_ms).saturating_sub(now)
@@ -137,7 +138,7 @@ mod tests {
         Slot { name: name.into(), active, physical, ..Slot::default() }
     }
 
-    /// The leader is at 50, our last restartpoint at 20, replay at 60.
+    /// The leader's slot is at 50, the last local restartpoint at 20, and replay at 60.
     /// Spec: SL-3, SL-41.
     #[test]
     fn a_replicas_slot_stands_where_the_leaders_stands() {
@@ -219,7 +220,7 @@ mod tests {
         assert_eq!(orphans.left_ms("old", &dynamic, 110_000), 40_000);
     }
 
-    /// One rule without a name or a plugin covers them all.
+    /// A rule without a name or a plugin matches all slots of its type.
     #[test]
     fn all_physical_slots_can_be_left_alone() {
         let rule = json!({"ignore_slots": [{"type": "physical"}], "member_slots_ttl": 0});

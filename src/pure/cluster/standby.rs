@@ -1,9 +1,10 @@
-//! A cluster that follows another one, and how it stops doing so.
+//! Tracks a standby cluster and the conditions for its promotion.
 //!
-//! That the section is gone from the configuration does not promote by itself: a slip of an editor
-//! would make two primaries. The cluster goes on following the remote that it followed, until the
-//! leader has seen that the remote accepts no writes any more, or the operator has ordered the
-//! promotion all the same. Then the leader puts that into the log, and only then is it promoted.
+//! Removing the `standby_cluster` section does not by itself promote the cluster, because an
+//! editing mistake would then create two primaries. The cluster continues to follow its remote
+//! until the leader has observed that the remote no longer accepts writes, or until the operator
+//! forces the promotion. The leader then records this in the Raft log, and is promoted only
+//! afterwards.
 pub mod handover;
 pub mod remote;
 
@@ -18,7 +19,7 @@ use crate::problem::{Problem, problem};
 use handover::Token;
 use remote::{RemoteRelation, standing};
 
-/// The section of a configuration, if it makes a standby cluster.
+/// Returns the `standby_cluster` section of a configuration if it defines a standby cluster.
 fn section(config: Option<&Value>) -> Option<&Value> {
     let section = config?.get("standby_cluster")?;
     Dynamic::from_value(config).standby_cluster?;
@@ -26,8 +27,8 @@ fn section(config: Option<&Value>) -> Option<&Value> {
 }
 
 impl ClusterState {
-    /// The configuration in force. A cluster whose section was taken out follows its remote until
-    /// it is promoted.
+    /// Returns the effective dynamic configuration. A cluster whose `standby_cluster` section was
+    /// removed follows its remote until it is promoted.
     pub fn dynamic(&self) -> Dynamic {
         let mut dynamic = Dynamic::from_value(self.config.as_ref());
         if let (None, Some(standby)) = (&dynamic.standby_cluster, &self.standby) {
@@ -38,7 +39,7 @@ impl ClusterState {
         dynamic
     }
 
-    /// Called after every change of the configuration.
+    /// Updates the record of the followed remote. Called after every configuration change.
     pub(super) fn note_standby(&mut self) {
         let Some(section) = section(self.config.as_ref()).cloned() else { return };
         if self.standby.as_ref().is_none_or(|old| old.order.is_some() || old.section != section) {
@@ -48,15 +49,15 @@ impl ClusterState {
         }
     }
 
-    /// True when it follows another cluster, and nothing that was acknowledged here binds its
-    /// leader any more.
+    /// Returns true if this cluster follows another cluster and commits acknowledged here no longer
+    /// constrain its leader.
     pub fn only_follows(&self, dynamic: &Dynamic) -> bool {
         let owes = self.standby.as_ref().is_some_and(|standby| standby.owes_demotion);
         dynamic.standby_cluster.is_some() && !owes
     }
 
-    /// With `synchronous_mode_strict` no commit of a new leader is acknowledged before a synchronous
-    /// standby has it.
+    /// Returns true if a new leader must not acknowledge any commit before a synchronous standby
+    /// has it, as `synchronous_mode_strict` requires.
     pub fn waits_from_the_start(&self, dynamic: &Dynamic) -> bool {
         let is_strict = dynamic.synchronous_mode_strict;
         is_strict && dynamic.synchronous_mode != SynchronousMode::Off && !self.only_follows(dynamic)
@@ -74,8 +75,9 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// Ends the following. The terms were judged under one version of the configuration: a section
-    /// that was put back and removed since may have let the other site be promoted.
+    /// Stops following the remote. The command is valid only for the configuration version under
+    /// which its conditions were checked, because the other site may have been promoted if the
+    /// section was restored and removed again since.
     pub(super) fn leave_standby(
         &mut self,
         (index, epoch): (u64, u64),
@@ -93,10 +95,11 @@ impl ClusterState {
             s.handover = None;
             s.status = Status::default();
             s.config_version = index;
-            // The timeline reserved at the grant was before the remote's own timelines. An entry of
-            // an older version does not have its leader's timeline.
+            // The timeline reserved at the grant may be lower than the remote's timelines. An entry
+            // written by an older version does not contain the leader's timeline.
             s.timeline = on.map_or(0, |on| s.timeline.max(on) + 1);
-            // Without a timeline to leave it never followed, and its leader writes on: that binds.
+            // Timeline 0 means that the cluster never followed the remote. Its leader continued to
+            // write, so its position remains binding.
             if on != Some(0) {
                 s.binds_from = s.timeline;
                 s.name_leader_alone(index);
@@ -104,22 +107,23 @@ impl ClusterState {
         })
     }
 
-    /// Its leader was a standby meanwhile, and waits for none at first: those that it named under the same lease,
-    /// before the cluster was demoted, lack what it acknowledges then. After a grant the leader is alone already.
+    /// Reduces the synchronous set to the leader. The leader has been a standby and initially waits
+    /// for no standby, so the standbys that it named under the same lease before the demotion lack
+    /// its first commits. After a new grant, the set already contains only the leader.
     fn name_leader_alone(&mut self, index: u64) {
-        // A member of before keys keeps the set, and the state of all members has to be the same.
+        // Versions without node keys retain the set, and all members must compute the same state.
         let is_told = self.has_keys();
         let Some(old) = self.sync.take_if(|sync| is_told && sync.timeline == 0) else { return };
         let leader = old.leader.clone();
         let copy = old.copies.get(&leader).copied();
         self.sync = Some(old.granted(leader, copy, self.timeline));
-        // What the leader proposed before is void.
+        // Invalidates the leader's earlier proposals.
         self.sync_version = index;
     }
 
-    /// True for a standby on `timeline` that may lack WAL which only the archive of the site has that
-    /// this cluster followed until now: it is on no timeline of our own yet, and no leader of ours
-    /// `writes`.
+    /// Returns true if a standby on `timeline` may lack WAL that exists only in the archive of the
+    /// site that this cluster used to follow. This is the case while the standby is not on a
+    /// timeline of this cluster and no leader of this cluster `writes`.
     pub fn needs_left_archive(&self, timeline: u32, writes: bool) -> bool {
         self.standby.is_none() && !writes && timeline < self.binds_from
     }
@@ -138,11 +142,11 @@ impl ClusterState {
         })
     }
 
-    /// A cluster that was demoted itself is promoted only when its leader has replayed that far, or
-    /// is on a later timeline of another primary.
+    /// Checks that the leader of a previously demoted cluster has replayed up to the point of
+    /// demotion, or is on a later timeline of another primary.
     ///
     /// # Errors
-    /// How much it lacks, and the operator's ways out.
+    /// Returns an error that states the missing WAL and the operator's options.
     pub fn holds_what_was_acknowledged(&self, own: &SqlFacts) -> Result<(), Problem> {
         let holds = |left: &&Token| (own.timeline, own.replay_lsn) >= (left.timeline, left.lsn);
         match self.handover.as_ref().filter(|left| !holds(left)) {
@@ -159,11 +163,11 @@ impl ClusterState {
         }
     }
 
-    /// May the cluster whose section is gone be promoted now? `leader` and `remote` are the latest
-    /// facts of its leader about itself and the remote.
+    /// Checks whether a cluster whose `standby_cluster` section was removed may be promoted now.
+    /// `leader` and `remote` are the leader's latest facts about itself and about the remote.
     ///
     /// # Errors
-    /// The term that is not met, and the operator's way out.
+    /// Returns an error that states the unmet condition and what the operator can do.
     pub fn may_be_promoted(
         &self,
         section: &StandbyCluster,

@@ -1,4 +1,4 @@
-//! The replicated state: the content of Patroni's keys, the lease, and who the members are.
+//! Defines the replicated state: the contents of Patroni's DCS keys, the lease and the membership.
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -35,99 +35,108 @@ pub use member::{Kept, Member};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterState {
-    /// Index of the last entry of the log that was applied, refused commands included.
+    /// Index of the last applied Raft log entry, including rejected commands.
     pub applied: u64,
-    /// Members by their Raft id, learners and witnesses included.
+    /// Members by Raft ID, including learners and witnesses.
     pub members: BTreeMap<RaftId, Member>,
-    /// Identity of the cluster, once it is initialised.
+    /// System identifier of the cluster, once it is initialized.
     pub initialize: Initialize,
-    /// Number of the last grant, 0 before the first; never falls.
+    /// Number of the last lease grant, or 0 before the first. Never decreases.
     pub epoch: u64,
-    /// The leader lease in force; `None`: no node may write.
+    /// The current leader lease. While it is `None`, no node may write.
     pub lease: Option<Lease>,
-    /// The dynamic configuration as the operator wrote it; absent before initialisation.
+    /// The dynamic configuration as the operator wrote it. `None` before initialization.
     pub config: Option<Value>,
     /// Index of the entry that last changed `config`.
     pub config_version: u64,
-    /// The last leader's position, as it last wrote it into the log.
+    /// The last leader's WAL position, as last recorded in the Raft log.
     pub status: Status,
-    /// The synchronous set; `None`: synchronous mode is off, or no leader has named one yet.
+    /// The synchronous set. `None` if synchronous mode is off or no leader has named a set yet.
     pub sync: Option<Sync>,
-    /// Index of the entry that last set `sync`, be it to the same value.
+    /// Index of the entry that last set `sync`, even if the value did not change.
     #[serde(default)]
     pub sync_version: u64,
-    /// The way to the present timeline, oldest switch first, as far as leaders recorded it.
+    /// The history of the current timeline as far as leaders recorded it, oldest switch first.
     pub history: Vec<HistoryRow>,
-    /// The parent and the switch point of each known timeline, abandoned ones too.
+    /// The parent and the switch point of each known timeline, including abandoned timelines.
     #[serde(default)]
     pub timelines: Timelines,
-    /// The members that may lead next while `failsafe_mode` is on; `None`: any.
+    /// The members that may become the next leader while `failsafe_mode` is on. `None` allows any
+    /// member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failsafe: Option<Failsafe>,
-    /// The switchover or failover that is requested; `None`: none is.
+    /// The pending switchover or failover request, if any.
     pub failover: Option<FailoverRequest>,
-    /// The leader handed over by this very request, or no node led when it was given: until the
-    /// next grant the request may do what nothing automatic may (HA-2). One that waits for its time
-    /// may not, nor one that its leader's death overtook.
+    /// True if the leader handed over because of this request, or if there was no leader when it
+    /// was made. Until the next grant, the request then overrides limits that apply to automatic
+    /// failover (HA-2). False for a request that is waiting for its scheduled time, or whose leader
+    /// failed first.
     #[serde(default)]
     pub failover_in_force: bool,
-    /// The last decisions, newest last, and always the last one that named a leader; at most [`DECISIONS_MAX`].
+    /// The most recent decisions, newest last, at most [`DECISIONS_MAX`]. Always includes the last
+    /// decision that chose a leader.
     pub decisions: Vec<Decision>,
-    /// The last changes of leader with the times of their phases, newest last.
+    /// The most recent leader changes with the times of their phases, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leader_changes: Vec<LeaderChange>,
-    /// WAL that new leaders lacked of those before them; the latest knowledge last.
+    /// WAL of previous leaders that their successors lacked, most recently updated last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Loss>,
-    /// What operators asked for, and members that came and went, newest last; at most
+    /// Operator requests and membership changes, newest last, at most
     /// [`EVENTS_MAX`](super::event_log::EVENTS_MAX).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Shared<Event>>,
-    /// Wall clock, ISO 8601, at which members were let in; empty until it is known. The founders have none.
+    /// Wall-clock time at which each member joined, in ISO 8601. Empty until it is known. The
+    /// initial members have no entry.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub member_since: BTreeMap<RaftId, String>,
-    /// The last failed attempt to create the cluster; `None` once it is initialised.
+    /// The last failed attempt to create the cluster. `None` once the cluster is initialized.
     pub initialize_failure: Option<InitializeFailure>,
-    /// The remote that this cluster follows, or did until it lost its section; `None`: none.
+    /// The remote that this cluster follows, or followed until its `standby_cluster` section was
+    /// removed.
     #[serde(default)]
     pub standby: Option<Standby>,
-    /// The newest timeline that was reserved for a leader, 0 before the first. So no timeline is
-    /// begun twice, not even one of an earlier leader that no other member knows of.
+    /// The newest timeline reserved for a leader, or 0 before the first. The reservation ensures
+    /// that no timeline ID is used twice, even if an earlier leader started a timeline that no
+    /// other member knows of.
     #[serde(default)]
     pub timeline: u32,
-    /// The oldest timeline whose leader's position still bounds what may be lost: what was written
-    /// before this cluster followed another one is given up. 0: it never did.
+    /// The oldest timeline whose leader's position still limits data loss. WAL written before this
+    /// cluster became a standby cluster is abandoned. Zero if it never was a standby cluster.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub binds_from: u32,
-    /// The end of our WAL when this cluster was demoted to a standby cluster; `None` for any other.
+    /// The end of this cluster's WAL when it was demoted to a standby cluster. `None` for any other
+    /// cluster.
     #[serde(default)]
     pub handover: Option<Token>,
-    /// The pause that is in force, or whose end waits for the holder; `None`: there is none.
+    /// The active pause, or the pause whose end is waiting for the lease holder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
-    /// Index of the entry that began the last pause, or that took back in it that the leader is down; 0: there never
-    /// was a pause.
+    /// Index of the entry that started the last pause, or that withdrew the declaration that the
+    /// leader is down during that pause. Zero if the cluster was never paused.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub last_pause: u64,
-    /// Members that the operator wants removed, with their names, until the arbiter has done it.
+    /// IDs and names of the members whose removal the operator requested and the arbiter has not
+    /// yet performed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removing: BTreeMap<RaftId, String>,
-    /// Those of them that go although they answer.
+    /// The members in `removing` that are to be removed even though they are reachable.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removing_alive: BTreeSet<RaftId>,
-    /// The last removal that the arbiter did not carry out; `None`: none since the last order.
+    /// The last removal that the arbiter rejected. `None` if none was rejected since the last
+    /// request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<Kept>,
-    /// Ids that are never members again, oldest first; at most [`REMOVED_MAX`].
+    /// IDs that can never be members again, oldest first, at most [`REMOVED_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<RaftId>,
-    /// Keys of members that are no more, oldest first; at most [`REMOVED_MAX`].
+    /// Keys of removed members, oldest first, at most [`REMOVED_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<NodeKey>,
-    /// Join tokens, oldest first, those that ended included.
+    /// Join tokens, oldest first, including tokens that are no longer valid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tokens: Vec<IssuedToken>,
-    /// Members that get no vote until the operator promotes them.
+    /// Members that remain non-voting until the operator promotes them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub without_vote: BTreeSet<RaftId>,
 }
@@ -136,31 +145,36 @@ fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
     *number == N::default()
 }
 
-/// A pause, from the configuration that asked for it until the holder's guard has a deadline again.
+/// A pause. It lasts from the configuration change that requested it until the holder's guard has a
+/// deadline again.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pause {
-    /// Index of the entry that took `pause` out of the configuration; `None`: it is in force.
+    /// Index of the entry that removed `pause` from the configuration. `None` while the pause is
+    /// active.
     pub resumed: Option<u64>,
-    /// A leader handed over by order, and nobody was promoted since: the next lease may be granted.
+    /// True if a leader handed over on request and no member has been promoted since, so that the
+    /// next lease may be granted.
     pub handing_over: bool,
-    /// The lease that ends by time all the same, as the operator says that its holder is down and has named the next
-    /// leader; `None`: the request for a change of leader, if any, does not say so.
+    /// Epoch of the lease that can expire despite the pause, because the operator declared its
+    /// holder down and named a successor. `None` if no pending request declares this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_is_down: Option<u64>,
 }
 
-/// Removed ids that are remembered, to refuse them with a sentence.
+/// Maximum number of removed IDs that are retained in order to reject those nodes with an
+/// explanation.
 pub const REMOVED_MAX: usize = 1000;
 
-/// Members of a cluster at most. All of them are dialled, and no node takes connections of so many.
+/// Maximum number of members in a cluster. Every member is dialed, and no node accepts connections
+/// from this many peers.
 pub const MEMBERS_MAX: usize = 128;
 
-/// Decisions kept for `dump`, `history` and metrics.
+/// Number of decisions retained for `dump`, `history` and metrics.
 pub const DECISIONS_MAX: usize = 20;
 
-/// The part of Patroni's `initialize` key that is replicated. That the key is empty while the
-/// cluster is created follows from the lease: [`ClusterState::initialize_key`].
+/// The replicated part of Patroni's `initialize` key. The empty value during cluster creation is
+/// derived from the lease by [`ClusterState::initialize_key`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Initialize {
@@ -175,10 +189,10 @@ pub enum Initialize {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Status {
-    /// The last leader's position at the end of its lease, as far as it is known; not sampled each
-    /// cycle.
+    /// The last leader's LSN at the end of its lease, as far as it is known. Not updated in every
+    /// HA loop iteration.
     pub optime: Lsn,
-    /// The timeline of `optime`; 0: no leader has recorded any.
+    /// The timeline of `optime`, or 0 if no leader has recorded one.
     pub timeline: u32,
 }
 
@@ -186,13 +200,13 @@ pub struct Status {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryRow {
-    /// The parent timeline, which was left.
+    /// The parent timeline.
     pub timeline: u32,
-    /// Position at which the parent was left.
+    /// The switch point on the parent timeline.
     pub lsn: Lsn,
-    /// The reason, in the words of PostgreSQL's history file.
+    /// The reason as given in PostgreSQL's timeline history file.
     pub reason: String,
-    /// Wall clock at the promotion, ISO 8601, for people.
+    /// Wall-clock time of the promotion in ISO 8601, for display only.
     pub timestamp: String,
     /// Name of the member that was promoted.
     pub new_leader: String,
@@ -202,13 +216,13 @@ pub struct HistoryRow {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitializeFailure {
-    /// Name of the node that tried.
+    /// Name of the node that made the attempt.
     pub node: String,
-    /// The problem, with the last output of the program that failed.
+    /// The error, including the last output of the failed command.
     pub reason: String,
-    /// Failed attempts so far, this one included.
+    /// Number of failed attempts, including this one.
     pub attempts: u32,
-    /// Wall clock, ISO 8601, for people.
+    /// Wall-clock time in ISO 8601, for display only.
     pub at: String,
 }
 
@@ -221,18 +235,20 @@ impl ClusterState {
         self.members.get(&id).map(|m| m.name.as_str())
     }
 
-    /// Patroni's `leader` key: the holder's name, absent while the cluster is being created.
+    /// Returns Patroni's `leader` key: the name of the lease holder, or `None` while the cluster is
+    /// being created.
     pub fn leader(&self) -> Option<&str> {
         let lease = self.lease.as_ref().filter(|l| l.purpose == Purpose::Lead)?;
         self.name_of(lease.holder)
     }
 
-    /// The request whose privileges count now.
+    /// Returns the switchover or failover request whose privileges currently apply.
     pub fn order_in_force(&self) -> Option<&FailoverRequest> {
         self.failover.as_ref().filter(|_| self.failover_in_force && self.lease.is_none())
     }
 
-    /// The request that names this member and must not count: in words for a verdict.
+    /// Returns the reason why a request that names this member does not apply, formatted for a
+    /// verdict.
     pub fn idle_order_to(&self, name: &str) -> Option<String> {
         let request = self.failover.as_ref().filter(|_| self.order_in_force().is_none())?;
         let named = request.candidate.as_deref() == Some(name);
@@ -249,7 +265,8 @@ impl ClusterState {
         }
     }
 
-    /// Patroni's `initialize` key: absent, empty while a node creates the cluster, or the identity.
+    /// Returns Patroni's `initialize` key: absent, empty while a node is creating the cluster, or
+    /// the system identifier.
     pub fn initialize_key(&self) -> Option<String> {
         match (&self.initialize, &self.lease) {
             (Initialize::Done { system_identifier }, _) => Some(system_identifier.clone()),
@@ -259,28 +276,29 @@ impl ClusterState {
     }
 }
 
-/// The remote that this cluster follows, or followed until its section was taken out.
+/// The remote that this cluster follows, or followed until its `standby_cluster` section was
+/// removed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Standby {
     /// `standby_cluster` as it was last written.
     pub section: Value,
-    /// The terms of a promotion that the operator ordered; `None`: it is not ordered, or the
-    /// section was only edited out.
+    /// The conditions of a promotion that the operator requested. `None` if there is no request, or
+    /// if the section was merely removed from the configuration.
     pub order: Option<Order>,
-    /// It was a primary cluster when the section came, and no leader has been demoted yet: what was
-    /// acknowledged here still binds the next leader.
+    /// True if this was a primary cluster when the section was added and no leader has been demoted
+    /// yet. Commits acknowledged here then still constrain the next leader.
     #[serde(default)]
     pub owes_demotion: bool,
 }
 
-/// The terms of a promotion.
+/// The conditions of a requested promotion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
-    /// Position that must be replayed first; `None`: no such term.
+    /// The position that must be replayed first, if any.
     pub token: Option<Token>,
-    /// Promote also while the remote accepts writes, or while that is unknown.
+    /// Whether to promote even if the remote accepts writes or its state is unknown.
     pub even_if_remote_writes: bool,
 }
 

@@ -1,8 +1,9 @@
-//! Synchronous mode: the next step, so that every member that may be promoted holds all that was
-//! acknowledged (patroni-surface §5.13, the overlap rule).
+//! Computes the next step in synchronous mode, so that every member that may be promoted has all
+//! acknowledged commits.
 //!
-//! The log is written *before* PostgreSQL stops waiting for a member (the member leaves the set of
-//! those that may lead first), and *after* PostgreSQL has begun to wait for a new one.
+//! A member is removed from the synchronous set in the Raft log *before* PostgreSQL stops waiting
+//! for it, so that it first loses its eligibility to lead. A new member is added to the set *after*
+//! PostgreSQL has started to wait for it.
 mod candidates;
 mod former_leader;
 mod quorum;
@@ -21,39 +22,43 @@ use crate::postgres::guc::sync_standby_names::{self, first_names, waited_for};
 use candidates::{able, says_it_streams};
 pub(crate) use unreported::unheard;
 
-/// A name that no standby has: with `synchronous_mode_strict` commits wait until a standby is
-/// there. For a moment it is also set before PostgreSQL waits for any standby, to see whether it
-/// waits at all.
+/// A standby name that no server uses. With `synchronous_mode_strict`, it makes commits wait until
+/// a standby is available. It is also set briefly before PostgreSQL waits for any standby, to check
+/// that commits wait at all.
 pub const STRICT_PLACEHOLDER: &str = "__patroni_strict_sync_replica_placeholder__";
 
-/// The synchronous_standby_names that Surus gives a standby, in force long before it is promoted; `None`: none.
+/// Returns the `synchronous_standby_names` that Surus sets on a standby, if any, so that the
+/// setting is effective well before a promotion.
 pub fn names_before_promotion(cluster: &ClusterState, dynamic: &Dynamic) -> Option<&'static str> {
     cluster.waits_from_the_start(dynamic).then_some(STRICT_PLACEHOLDER)
 }
 
-/// True where the log counts on standbys that this leader has named. It must not be promoted once more under the same
-/// lease: it waits for none at first, and only the next grant names it alone.
+/// Returns true if the replicated synchronous set contains standbys that this leader named. The
+/// leader must then not be promoted again under the same lease, because it initially waits for no
+/// standby and only the next grant reduces the set to the leader.
 pub fn counts_on_standbys_of(leader: &str, cluster: &ClusterState) -> bool {
     let is_its = |sync: &Sync| sync.leader == leader && !sync.sync_standby.is_empty();
-    // A cluster without keys keeps the set at that grant, too, and would have no leader any more.
+    // A cluster without node keys retains the set at that grant as well, and would never get a
+    // leader again.
     cluster.has_keys() && cluster.sync.as_ref().is_some_and(is_its)
 }
 
-/// One step towards the wanted synchronous set.
+/// One step toward the target synchronous set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SyncStep {
-    /// Write the set into the log; `None`: synchronous mode is off.
+    /// Write the set to the Raft log. `None` turns synchronous mode off.
     Publish(Option<Sync>),
-    /// Set `synchronous_standby_names` of the own PostgreSQL.
+    /// Set `synchronous_standby_names` on the local PostgreSQL.
     Apply(String),
 }
 
-/// True when no standby that exists is waited for: the setting is empty, or names the placeholder.
+/// Returns true if the setting names no real standby, that is, if it is empty or names only the
+/// placeholder.
 pub fn waits_for_nobody(setting: &str) -> bool {
     sync_standby_names::read(setting).is_none_or(|(_, names)| names == [STRICT_PLACEHOLDER])
 }
 
-/// True when commits wait, and no standby that they wait for streams from here.
+/// Returns true if commits wait for synchronous standbys, but none of these standbys is connected.
 pub fn waits_in_vain(sql: &SqlFacts) -> bool {
     let streams = |name: &String| {
         sql.replication.iter().any(|row| row.application_name.eq_ignore_ascii_case(name))
@@ -62,8 +67,8 @@ pub fn waits_in_vain(sql: &SqlFacts) -> bool {
         .is_some_and(|(_, names)| !names.iter().any(streams))
 }
 
-/// True while commits may wait for this standby: the log counts on it, or the leader's setting names it, as far as
-/// is known here. `heard` gives a member's facts.
+/// Returns true if commits may be waiting for this standby, because it is in the replicated
+/// synchronous set or in the leader's last known setting. The closure returns a member's facts.
 pub fn commits_wait_for<'a>(
     name: &str,
     cluster: &ClusterState,
@@ -79,21 +84,22 @@ pub fn commits_wait_for<'a>(
     named || sync.sync_standby.iter().any(|standby| standby == name)
 }
 
-/// The values that the holder's next step follows from.
+/// The inputs from which the lease holder's next step is computed.
 struct Look<'a> {
-    /// Name of the holder.
+    /// Name of the lease holder.
     leader: &'a str,
     cluster: &'a ClusterState,
     dynamic: &'a Dynamic,
-    /// The latest answer of the holder's PostgreSQL.
+    /// The latest monitoring result from the holder's PostgreSQL.
     sql: &'a SqlFacts,
     members: &'a [&'a Facts],
-    /// Numbers of the copies by member, without those that have none.
+    /// Copy ID of each member that has one.
     copies: BTreeMap<String, CopyId>,
 }
 
-/// The holder's next step; `None` when all agrees. `copy` is the holder's own, which its node knows
-/// better than the facts last received of it.
+/// Returns the lease holder's next step, or `None` if the set and the setting are up to date.
+/// `copy` is the holder's copy ID, which the local node knows more reliably than its last reported
+/// facts.
 pub fn next_step(
     (leader, copy): (&str, CopyId),
     cluster: &ClusterState,
@@ -104,7 +110,8 @@ pub fn next_step(
     if dynamic.synchronous_mode == SynchronousMode::Off {
         return switch_off(cluster, sql);
     }
-    // A member that is to go although it answers counts no more, and the order waits for that.
+    // A member that is being removed while reachable is excluded. The removal waits until it has
+    // left the set.
     let stays = |facts: &&Facts| !cluster.removing_alive.contains(&facts.raft_id);
     let unheard = unheard(leader, cluster, members);
     let members: Vec<&Facts> = members.iter().copied().chain(&unheard).filter(stays).collect();
@@ -113,8 +120,9 @@ pub fn next_step(
     copies.insert(leader.to_string(), copy);
     copies.retain(|_, copy| *copy != 0);
     let look = Look { leader, cluster, dynamic, sql, members: &members, copies };
-    // It wrote when it was granted the lease again, and leads on where it was. By the log it has not begun to lead:
-    // the set before would count again, whatever it has acknowledged alone.
+    // The leader was still a primary when it was granted the lease again, and stays on its
+    // timeline. According to the Raft log it has not started to lead, so the previous set would
+    // apply again regardless of the commits that only the leader has.
     if look.logged().is_some_and(|sync| sync.timeline > sql.timeline) {
         return look.publish(&BTreeSet::new(), 0);
     }
@@ -126,12 +134,12 @@ pub fn next_step(
 }
 
 impl Look<'_> {
-    /// The set in the log, as far as it is this leader's.
+    /// Returns the replicated synchronous set if it belongs to this leader.
     fn logged(&self) -> Option<&Sync> {
         self.cluster.sync.as_ref().filter(|sync| sync.leader == self.leader)
     }
 
-    /// The next step while commits wait for every synchronous standby.
+    /// Returns the next step when commits wait for all synchronous standbys.
     fn next_step_for_all(&self) -> Option<SyncStep> {
         let known: BTreeSet<String> =
             self.logged().into_iter().flat_map(|sync| sync.sync_standby.clone()).collect();
@@ -139,7 +147,8 @@ impl Look<'_> {
         wanted.retain(|name| !known.contains(name) || self.is_counted(name));
         wanted.retain(|name| self.may_stay(name));
         if wanted.is_empty() && self.dynamic.synchronous_mode_strict {
-            // Commits wait for them to come back, and until then one of them may still lead.
+            // Commits wait for the last standbys to return. Until then, any of them remains
+            // eligible to lead.
             let may_lead = |name: &&String| self.is_counted(name) && !self.has_double(name);
             wanted = known.iter().filter(may_lead).cloned().collect();
             let former = || former_leader::next_step(self, |names| first_names(1, names));
@@ -148,8 +157,8 @@ impl Look<'_> {
             }
         }
         let setting = setting(self.dynamic, &wanted);
-        // A standby that is not waited for any longer, whatever took it out of the setting, leaves
-        // at once.
+        // A standby that PostgreSQL no longer waits for leaves the set immediately, regardless of
+        // why it left the setting.
         let waited = waited_for(&self.sql.synchronous_standby_names);
         let still = |name: &&String| wanted.contains(*name) && waited.contains(*name);
         let kept: BTreeSet<String> = known.iter().filter(still).cloned().collect();
@@ -166,13 +175,13 @@ impl Look<'_> {
         self.publish(&wanted.iter().filter(holds).cloned().collect(), 0)
     }
 
-    /// Writes this set into the log, unless it is there.
+    /// Returns the step that writes this set to the Raft log, or `None` if it is already there.
     fn publish(&self, names: &BTreeSet<String>, quorum: u32) -> Option<SyncStep> {
         let sync = self.set_of(names, quorum);
         (self.cluster.sync.as_ref() != Some(&sync)).then_some(SyncStep::Publish(Some(sync)))
     }
 
-    /// The leader and these standbys, with the copies that they have now.
+    /// Returns the set of the leader and these standbys, with their current copy IDs.
     fn set_of(&self, names: &BTreeSet<String>, quorum: u32) -> Sync {
         let named = |name: &String| name == self.leader || names.contains(name);
         let copies = self.copies.iter().filter(|(name, _)| named(name));
@@ -185,14 +194,15 @@ impl Look<'_> {
         }
     }
 
-    /// The log counts on this very copy of it, or on none.
+    /// Returns true if the replicated set records this member's current copy ID, or none.
     fn is_counted(&self, name: &str) -> bool {
         let known = self.cluster.sync.as_ref().and_then(|sync| sync.copies.get(name));
         known.is_none_or(|known| Some(known) == self.copies.get(name))
     }
 
-    /// False where the log counts on it, and it says itself that it does not stream: another server may confirm commits
-    /// under its name. The log lets it go; from then on it is waited for like one that has just come.
+    /// Returns false if the member is in the replicated set but reports that it is not streaming.
+    /// Another server may then be acknowledging commits under its name. The member is removed from
+    /// the set, and is afterwards treated like a new standby.
     fn may_stay(&self, name: &str) -> bool {
         let counts = |sync: &Sync| sync.sync_standby.iter().any(|standby| standby == name);
         let is_known = self.logged().is_some_and(counts);
@@ -200,8 +210,9 @@ impl Look<'_> {
         !is_known || own.all(|facts| says_it_streams(facts))
     }
 
-    /// Another server confirms commits under its name, which it lacks: it says that it does not stream, and holds less
-    /// than the leader was told of. An old stream that is not closed yet was told of no more than it holds.
+    /// Returns true if another server is acknowledging commits under this member's name: the member
+    /// reports that it is not streaming, and has less WAL than the leader sees acknowledged. A
+    /// stale connection of the member itself never shows more WAL than the member has.
     fn has_double(&self, name: &str) -> bool {
         let rows = self.sql.replication.iter();
         let its = rows.filter(|row| row.application_name.eq_ignore_ascii_case(name));
@@ -211,14 +222,14 @@ impl Look<'_> {
         own.filter_map(|facts| facts.sql.as_ref()).any(lacks)
     }
 
-    /// It holds this cluster's data, under a number.
+    /// Returns true if the member has this cluster's data and a copy ID.
     fn is_a_copy(&self, name: &str) -> bool {
         self.members.iter().any(|facts| facts.name == name && is_a_copy(facts, self.cluster))
     }
 }
 
-/// True when this standby has flushed everything up to the moment since when commits wait for it,
-/// by the leader's view of it and by its own facts.
+/// Returns true if this standby has flushed all WAL up to the LSN at which commits began to wait
+/// for it, according to both the leader and the standby's facts.
 fn holds_all(
     name: &str,
     cluster: &ClusterState,
@@ -236,22 +247,24 @@ fn holds_all(
     })
 }
 
-/// The leader's facts, once it waits by this setting. They hold the position since when it waits:
-/// commits before that waited for no standby, so one that has not flushed as much may not lead yet.
+/// Returns the leader's facts once they show `setting`. They contain the LSN from which commits
+/// wait under this setting. Earlier commits waited for no standby, so a standby that has not
+/// flushed up to that LSN is not yet eligible to lead.
 fn waiting<'a>(leader: &str, setting: &str, members: &[&'a Facts]) -> Option<&'a SqlFacts> {
     let own = members.iter().find(|facts| facts.name == leader)?.sql.as_ref()?;
     (own.synchronous_standby_names == setting).then_some(own)
 }
 
-/// True when the standby holds this cluster's data under a number: without one its copy cannot be
-/// told from the next.
+/// Returns true if the standby has this cluster's data and a copy ID. Without an ID, its data
+/// cannot be distinguished from a later replacement.
 fn is_a_copy(standby: &Facts, cluster: &ClusterState) -> bool {
     let DataDirectory::Present { system_identifier, .. } = &standby.data else { return false };
     standby.copy != 0 && cluster.system_identifier() == Some(system_identifier)
 }
 
-/// True by the standby's own facts, too: the row that the leader shows of it may still be of the
-/// copy before, whose connection is not closed yet, or be a clone's.
+/// Returns true if the standby's facts confirm that it has all acknowledged commits. The leader's
+/// `pg_stat_replication` row may belong to a clone, or to a connection of the previous copy that is
+/// not closed yet.
 fn says_it_holds_all(standby: &Facts, leader: &SqlFacts) -> bool {
     let same = leader.waits_for.get(&standby.name) == Some(&standby.copy);
     let sql = standby.sql.as_ref().filter(|sql| sql.timeline == leader.timeline);
@@ -263,11 +276,12 @@ fn switch_off(cluster: &ClusterState, sql: &SqlFacts) -> Option<SyncStep> {
     if cluster.sync.is_some() {
         return Some(SyncStep::Publish(None));
     }
-    // Only what we set ourselves is taken back; the operator's own value comes with the files.
+    // Only a value that Surus set is cleared. The operator's value comes from the configuration
+    // files.
     sql.names_are_ours.then(|| SyncStep::Apply(String::new()))
 }
 
-/// The members that should be synchronous now.
+/// Returns the members that should currently be synchronous.
 fn wanted(leader: &str, dynamic: &Dynamic, sql: &SqlFacts, members: &[&Facts]) -> BTreeSet<String> {
     let count = dynamic.synchronous_node_count.max(1) as usize;
     able(leader, dynamic, sql, members).into_iter().take(count).map(|(_, name)| name).collect()

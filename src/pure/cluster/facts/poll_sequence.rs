@@ -1,10 +1,10 @@
-//! The order of polls of PostgreSQL that overlap: the result of one that began earlier is older,
-//! whenever it ends.
+//! Orders overlapping polls of PostgreSQL. The result of a poll that started earlier is treated as
+//! older, regardless of when it finishes.
 //!
-//! Else a slow poll that began before a setting was changed would report, after the change, that
-//! the old value is in force, and a standby would be counted on for which no commit waits.
+//! Otherwise a slow poll that started before a setting was changed could report the old value after
+//! the change. Surus would then treat a standby as synchronous although no commit waits for it.
 
-/// The order in which polls began.
+/// Numbers polls in the order in which they started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PollSequence {
     begun: u64,
@@ -12,13 +12,14 @@ pub struct PollSequence {
 }
 
 impl PollSequence {
-    /// A poll begins; returns its number.
+    /// Registers the start of a poll and returns its sequence number.
     pub fn begin(&mut self) -> u64 {
         self.begun += 1;
         self.begun
     }
 
-    /// The poll of this number is over: is its result newer than all before?
+    /// Registers the completion of poll `number`. Returns true if its result is newer than all
+    /// results so far.
     pub fn is_news(&mut self, number: u64) -> bool {
         let news = number > self.told;
         self.told = self.told.max(number);

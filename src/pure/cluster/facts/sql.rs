@@ -1,4 +1,4 @@
-//! PostgreSQL's answers to the monitoring query, as a node tells them to the others.
+//! Defines the results of the PostgreSQL monitoring query, which each node reports to its peers.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -8,57 +8,61 @@ use crate::config::IgnoredSlot;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// The reason why a PostgreSQL that accepts connections gives no facts.
+/// The reason why the monitoring query failed although PostgreSQL accepts connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SqlFailure {
-    /// PostgreSQL's own words with the SQLSTATE where there are some; never a secret.
+    /// The error text: PostgreSQL's message and SQLSTATE, if available. Never contains a secret.
     pub text: String,
-    /// PostgreSQL refuses Surus's own login: clients may be served all the same.
+    /// True if PostgreSQL rejects the login of Surus. It may still be serving clients.
     pub denied: bool,
 }
 
-/// One answer of the monitoring query.
+/// One result of the monitoring query.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SqlFacts {
     /// True for a standby, false for a primary.
     pub in_recovery: bool,
-    /// `server_version_num`, 160004 for 16.4.
+    /// `server_version_num`, for example 160004 for 16.4.
     pub server_version: u32,
-    /// Decimal digits: the cluster's identity.
+    /// The cluster's system identifier, in decimal digits.
     pub system_identifier: String,
-    /// Text as PostgreSQL prints it in UTC, `2026-11-22 07:23:47.047734+00:00`.
+    /// Start time of the postmaster as PostgreSQL prints it in UTC, for example `2026-11-22
+    /// 07:23:47.047734+00:00`.
     pub postmaster_start_time: String,
-    /// Text of the time at which it last read its files. The node itself alone knows it.
+    /// Time of the last configuration load, as text. Not sent to other nodes.
     #[serde(skip)]
     pub conf_load_time: String,
-    /// Primary: the timeline that it writes. Standby: the newest that it received or replayed.
+    /// On a primary, the timeline being written. On a standby, the newest timeline received or
+    /// replayed.
     pub timeline: u32,
-    /// The timeline that its own left, and the position. `None`: it left none, that could not be read, or
-    /// this is a standby of an older version.
+    /// The parent of the current timeline and the switch point. `None` if there is no parent, the
+    /// history could not be read, or the server is a standby managed by an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<Switch>,
-    /// The timeline on which this copy has accepted writes without a lease, and has not led; 0: none. A leader's
-    /// timeline of the same number is another one. The node itself knows it, or says [`ANY_TIMELINE`].
+    /// The timeline on which this data directory accepted writes without holding a lease, or 0 if
+    /// there is none. A leader's timeline with the same ID is a different timeline. The node
+    /// reports [`ANY_TIMELINE`] if it cannot determine the value.
     #[serde(default)]
     pub beside_on: u32,
-    /// Primary: flushed WAL. Replica: zero.
+    /// Flush LSN of a primary. Zero on a standby.
     pub flush_lsn: Lsn,
-    /// Standby: end of the WAL that was streamed and flushed, also before its start. Zero: it has replayed all that it
-    /// holds, or this is a primary.
+    /// End of the WAL that a standby has streamed and flushed, including WAL received before it
+    /// started. Zero on a primary, and on a standby that has replayed all the WAL that it has.
     pub receive_lsn: Lsn,
-    /// Standby: end of the WAL that was replayed. Primary: zero.
+    /// End of the WAL that a standby has replayed. Zero on a primary.
     pub replay_lsn: Lsn,
-    /// Standby: it may hold more than its positions say, and how much could not be found out.
+    /// True if a standby may have more WAL than its positions show, and the amount could not be
+    /// determined.
     #[serde(default)]
     pub end_is_unknown: bool,
-    /// Standby: the process that replays; another one does so after each crash of a session. Primary: zero. The node
-    /// itself alone knows it.
+    /// PID of a standby's startup process, which changes after every backend crash. Zero on a
+    /// primary. Not sent to other nodes.
     #[serde(skip)]
     pub recovery_pid: u32,
-    /// Standby: commit time of the last replayed transaction, in the same form; `None`: none was
-    /// replayed.
+    /// Commit time of the last transaction that a standby replayed, in the format of
+    /// `postmaster_start_time`. `None` if none was replayed.
     pub replay_timestamp: Option<String>,
-    /// Replay of a standby is paused, by an operator or at a recovery target.
+    /// True if a standby's replay is paused, by an operator or at a recovery target.
     pub replay_paused: bool,
     /// Standby: replay is waiting for a query that conflicts with it. False from older versions.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -72,34 +76,37 @@ pub struct SqlFacts {
     /// `streaming` or `in archive recovery`; `None` for a primary, and for a standby that does
     /// neither.
     pub replication_state: Option<String>,
-    /// Standby: the upstream's last position that the walreceiver was notified of; zero without
-    /// one.
+    /// The last upstream WAL position reported to a standby's walreceiver. Zero if there is no
+    /// walreceiver.
     pub latest_end_lsn: Lsn,
-    /// Rows of `pg_stat_replication`, sorted by name; empty fields where our login may see no more.
+    /// Rows of `pg_stat_replication`, sorted by name. Columns that the monitoring role may not read
+    /// are empty.
     pub replication: Vec<Walsender>,
-    /// The setting in force, as PostgreSQL shows it; may be empty.
+    /// The effective setting as PostgreSQL shows it. May be empty.
     pub synchronous_standby_names: String,
-    /// The setting in force: `on`, `remote_apply` and so on; empty from an older version.
+    /// The effective setting, such as `on` or `remote_apply`. Empty if reported by an older
+    /// version.
     #[serde(default)]
     pub synchronous_commit: String,
-    /// True when Surus has set them; otherwise they are the operator's own.
+    /// True if Surus set `synchronous_standby_names`, false if the operator did.
     #[serde(default)]
     pub names_are_ours: bool,
-    /// Primary: the end of its WAL when it was first seen to wait for these names; a standby that
-    /// has flushed as much holds everything that was acknowledged before. The consensus fills it
-    /// in.
+    /// The end of a primary's WAL when it was first observed with the current
+    /// `synchronous_standby_names`. A standby that has flushed up to this LSN has all earlier
+    /// acknowledged commits. Filled in by the consensus layer.
     #[serde(default)]
     pub waits_since: Lsn,
-    /// The copies, by member, that it has waited for since then. The consensus fills them in.
+    /// The copy ID of each member that the primary has waited for since `waits_since`. Filled in by
+    /// the consensus layer.
     #[serde(default)]
     pub waits_for: BTreeMap<String, CopyId>,
-    /// Primary: since its promotion it has acknowledged commits under these names only, or none at
-    /// all. False where that was not looked at.
+    /// True if, since its promotion, a primary has acknowledged commits only under the current
+    /// `synchronous_standby_names`, or none at all. False if this was not checked.
     #[serde(default)]
     pub names_from_the_start: bool,
     /// All replication slots, physical and logical, sorted by name.
     pub slots: Vec<Slot>,
-    /// Beginning of the last checkpoint or restartpoint: no WAL before it is sure to be kept.
+    /// Redo LSN of the last checkpoint or restartpoint. Earlier WAL may have been removed.
     #[serde(default)]
     pub redo_lsn: Lsn,
 }
@@ -108,12 +115,14 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// In [`SqlFacts::beside_on`]: the node cannot read its note of such a timeline now.
+/// Value of [`SqlFacts::beside_on`] when the node cannot currently read the state file that records
+/// that timeline.
 pub const ANY_TIMELINE: u32 = u32::MAX;
 
 impl SqlFacts {
-    /// Takes over since when, and for which copies, commits wait: PostgreSQL does not say it, the
-    /// consensus keeps it. Only from facts of the same server under the same setting.
+    /// Copies `waits_since` and `waits_for` from the previous facts, provided that they are from
+    /// the same server run with the same setting. PostgreSQL does not report these values, so the
+    /// consensus layer maintains them.
     pub fn remember_waits(&mut self, kept: &SqlFacts) {
         let names = kept.synchronous_standby_names == self.synchronous_standby_names;
         if names && kept.postmaster_start_time == self.postmaster_start_time && !kept.in_recovery {
@@ -121,42 +130,48 @@ impl SqlFacts {
         }
     }
 
-    /// PostgreSQL shows what a standby has received only once that has replayed what it held when it started, and
-    /// streams.
+    /// Returns true if this standby may have more WAL than it reports. PostgreSQL reports a receive
+    /// LSN only after the standby has replayed the WAL that it had at startup and has begun to
+    /// stream.
     pub fn may_hold_more(&self) -> bool {
         self.in_recovery && self.receive_lsn == Lsn(0)
     }
 
-    /// Counts what this standby holds up to `end` and has not replayed: it may have confirmed that before its start.
+    /// Accounts for unreplayed WAL up to `end` on this standby, which may have acknowledged that
+    /// WAL before it was restarted.
     pub fn count_held(&mut self, end: Lsn) {
         if self.may_hold_more() && end > self.replay_lsn {
             self.receive_lsn = end;
         }
     }
 
-    /// The furthest position this PostgreSQL has on its disk.
+    /// Returns the highest LSN that this server has on disk.
     pub fn position(&self) -> Lsn {
         if self.in_recovery { self.receive_lsn.max(self.replay_lsn) } else { self.flush_lsn }
     }
 
-    /// True when all that it has acknowledged since its promotion was under these names, the first on this timeline.
+    /// Returns true if this primary still uses the first `synchronous_standby_names` of its
+    /// timeline, so that every commit since its promotion was acknowledged under that setting.
     pub fn has_first_names(&self, (timeline, names): &(u32, String)) -> bool {
         self.writes_on(*timeline) && self.synchronous_standby_names == *names
     }
 
-    /// What it has on its timeline it wrote without a lease: none of that is a leader's.
+    /// Returns true if this server wrote its current timeline without a lease, so that none of that
+    /// WAL is a leader's.
     pub fn is_beside(&self) -> bool {
         self.beside_on != 0 && [self.timeline, ANY_TIMELINE].contains(&self.beside_on)
     }
 
-    /// It accepts writes on this timeline. One in recovery has written nothing there: the upstream of a cascade, or a
-    /// leader that lost its lease before its promotion.
+    /// Returns true if this server accepts writes on `timeline`. A server in recovery, such as a
+    /// cascading upstream or a leader that lost its lease before promotion, has written nothing on
+    /// it.
     pub fn writes_on(&self, timeline: u32) -> bool {
         !self.in_recovery && self.timeline == timeline
     }
 
-    /// Servers at several addresses stream from here under this name: a commit may have waited for either of them. One
-    /// that has just come back has its old stream at the same address.
+    /// Returns true if servers at different addresses stream from this server under `name`, so that
+    /// any of them may have acknowledged a commit. A standby that has just reconnected does not
+    /// match, because its old connection has the same address.
     pub fn has_namesake(&self, name: &str) -> bool {
         let streams = |sender: &&Walsender| {
             sender.state == "streaming" && sender.application_name.eq_ignore_ascii_case(name)
@@ -166,14 +181,16 @@ impl SqlFacts {
         senders.any(|sender| Some(&sender.client_addr) != first)
     }
 
-    /// It streams this timeline from another server, and so has no WAL of its own on it.
+    /// Returns true if this server streams `timeline` from another server, and therefore has no
+    /// locally written WAL on it.
     pub fn streams_on(&self, timeline: u32) -> bool {
         let streams = self.replication_state.as_deref() == Some("streaming");
         self.in_recovery && streams && self.timeline == timeline
     }
 
-    /// It holds the WAL of this timeline up to `end` (exclusive). A position on another timeline
-    /// does not count: its WAL may be the tail of an earlier leader.
+    /// Returns true if this server has the WAL of `timeline` up to `end` (exclusive). A position on
+    /// another timeline is ignored, because that WAL may be the abandoned tail of an earlier
+    /// leader.
     pub fn has_received(&self, timeline: u32, end: Lsn) -> bool {
         self.timeline == timeline && self.position() >= end
     }
@@ -184,15 +201,15 @@ impl SqlFacts {
 pub struct Walsender {
     /// Role that the standby logged in as.
     pub usename: String,
-    /// A member's name, or that of a tool.
+    /// Name of a member or of a tool.
     pub application_name: String,
-    /// Address of the standby; `None`: a socket, or our login may not see it.
+    /// Address of the standby. `None` for a Unix socket, or if the monitoring role may not read it.
     pub client_addr: Option<String>,
     /// `startup`, `catchup`, `streaming`, `backup` or `stopping`.
     pub state: String,
     /// `async`, `potential`, `sync` or `quorum`.
     pub sync_state: String,
-    /// Place among the synchronous standbys, from 1; 0: it is asynchronous.
+    /// Priority among the synchronous standbys, starting at 1. Zero for an asynchronous standby.
     pub sync_priority: i32,
     /// Position up to which the standby has flushed WAL; zero while it is not known.
     pub flush_lsn: Lsn,
@@ -202,8 +219,9 @@ pub struct Walsender {
 }
 
 impl Walsender {
-    /// Position up to which this standby answers commits under the leader's `synchronous_commit`.
-    /// `remote_write` counts flushed WAL: a power cut at the standby takes the rest.
+    /// Returns the LSN up to which this standby has acknowledged commits under the leader's
+    /// `synchronous_commit`. For `remote_write` the flush LSN is used, because a power failure on
+    /// the standby loses unflushed WAL.
     pub fn answered_lsn(&self, synchronous_commit: &str) -> Lsn {
         if synchronous_commit == "remote_apply" { self.replay_lsn } else { self.flush_lsn }
     }
@@ -216,43 +234,47 @@ pub struct Slot {
     pub name: String,
     /// False for a logical slot.
     pub physical: bool,
-    /// True while a client streams by it.
+    /// True while a client is using the slot.
     pub active: bool,
-    /// The oldest WAL that it holds; zero: it holds none.
+    /// The oldest LSN that the slot retains, or zero if it retains no WAL.
     pub restart_lsn: Lsn,
-    /// PostgreSQL invalidated it, as it held too much WAL: no client can stream by it any more.
+    /// True if PostgreSQL invalidated the slot because it retained too much WAL. No client can use
+    /// it any more.
     #[serde(default)]
     pub lost: bool,
-    /// Logical: its database; empty for a physical slot.
+    /// Database of a logical slot. Empty for a physical slot.
     #[serde(default)]
     pub database: String,
-    /// Logical: name of its output plugin; empty for a physical slot.
+    /// Output plugin of a logical slot. Empty for a physical slot.
     #[serde(default)]
     pub plugin: String,
-    /// Logical: end of what its consumer has confirmed; zero for a physical slot.
+    /// LSN up to which the consumer of a logical slot has confirmed receipt. Zero for a physical
+    /// slot.
     #[serde(default)]
     pub confirmed_flush_lsn: Lsn,
-    /// The oldest transaction whose deleted catalog rows it keeps; 0: it keeps none.
+    /// The oldest transaction whose deleted catalog rows the slot retains, or 0 if none.
     #[serde(default)]
     pub catalog_xmin: u32,
-    /// The oldest transaction whose deleted rows it keeps for its standby; 0: it keeps none.
+    /// The oldest transaction whose deleted rows the slot retains for its standby, or 0 if none.
     #[serde(default)]
     pub xmin: u32,
-    /// From PostgreSQL 17 on: PostgreSQL itself keeps this copy of the leader's slot.
+    /// True if PostgreSQL (17 and later) synchronizes this copy of the leader's slot.
     #[serde(default)]
     pub synced: bool,
-    /// From PostgreSQL 17 on: a logical slot whose consumer can go on at the next leader.
+    /// True for a logical slot whose consumer can resume on the next leader (PostgreSQL 17 and
+    /// later).
     #[serde(default)]
     pub failover: bool,
 }
 
 impl Slot {
-    /// Bytes of WAL that it holds, on a server whose WAL ends there.
+    /// Returns the bytes of WAL that the slot retains on a server whose WAL ends at `end`.
     pub fn held(&self, end: Lsn) -> u64 {
         if self.restart_lsn == Lsn(0) { 0 } else { end.since(self.restart_lsn) }
     }
 
-    /// A rule of `ignore_slots` covers it: nobody but the operator touches it.
+    /// Returns true if an `ignore_slots` rule matches the slot, so that only the operator manages
+    /// it.
     pub fn is_ignored(&self, rules: &[IgnoredSlot]) -> bool {
         let covers = |rule: &IgnoredSlot| {
             rule.covers(&self.name, self.physical, &self.database, &self.plugin)

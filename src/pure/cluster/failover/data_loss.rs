@@ -1,7 +1,9 @@
-//! WAL that a leader wrote and the next one lacks: in asynchronous mode it can hold commits that clients were told of.
+//! Describes WAL that a leader wrote and its successor lacks. In asynchronous mode this WAL can
+//! contain acknowledged commits.
 //!
-//! The next leader's history has the point at which the two ways part. How far the former leader was is known in two
-//! steps: by its last report, which is older than its last commit, and by its data as soon as they are back.
+//! The new leader's timeline history contains the point of divergence. The former leader's end of
+//! WAL is determined in two steps: first from its last report, which is older than its last commit,
+//! and then from its data as soon as that is available again.
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -10,24 +12,26 @@ use super::timelines::Timelines;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{Lineage, Switch, namesake};
 
-/// The position that a server reports may lie within a record, which a crash takes back: by a page at most.
+/// Tolerance of one WAL page. A reported LSN may be in the middle of a record, which a crash
+/// discards.
 const PAGE_BYTES: u64 = 8192;
 
-/// The loss of one change of leader, as far as it is known.
+/// The WAL lost in one leader change, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Loss {
-    /// Wall clock at which this became known, ISO 8601.
+    /// Wall-clock time at which the loss was detected, in ISO 8601.
     pub at: String,
-    /// The timeline on which the two ways part, and the position.
+    /// Timeline and LSN at which the two histories diverge.
     pub left: Switch,
-    /// Bytes of WAL behind that position.
+    /// Bytes of WAL after the point of divergence.
     pub bytes: u64,
-    /// The data that this was read from; `None`: it goes by the former leader's last report, and there may be more.
+    /// The member data in which the loss was measured. `None` means that the loss was estimated
+    /// from the former leader's last report and may be larger.
     pub found: Option<Found>,
 }
 
-/// The data of a member that is back.
+/// The lost commits found in the data of a member that has returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Found {
@@ -38,7 +42,7 @@ pub struct Found {
 }
 
 impl Loss {
-    /// True when this says more of the same loss than what is known.
+    /// Returns true if `self` describes the same loss more precisely than `known`.
     pub fn adds_to(&self, known: &Loss) -> bool {
         match (&self.found, &known.found) {
             (Some(own), Some(other)) => own.commits > other.commits,
@@ -67,11 +71,12 @@ impl fmt::Display for Loss {
     }
 }
 
-/// The point at which the WAL of a server on `timeline` parts from the leader's. `ours` is the history
-/// of that timeline; `None`: its file is gone. The leader may have another timeline of that number: their histories
-/// tell it, or else `is_another`, as for a second primary.
+/// Returns the point at which the WAL of a server on `timeline` diverges from the leader's WAL.
+/// `ours` is the history of that timeline, or `None` if the history file is missing. The leader may
+/// have a different timeline with the same ID. Such a collision is detected from the histories or
+/// indicated by `is_another`, as for a second primary.
 ///
-/// The answer is `None` where the leader is itself behind.
+/// Returns `None` if the leader itself is behind.
 pub fn parted(
     timeline: u32,
     ours: Option<&[Switch]>,
@@ -80,7 +85,8 @@ pub fn parted(
 ) -> Option<Switch> {
     let passed = leader.history.iter().any(|switch| switch.timeline == timeline);
     let is_another = is_another || passed && namesake(timeline, ours, leader).is_some();
-    // The first timeline has no parent, and the history of another one may be gone: what the leader left there counts.
+    // The first timeline has no parent, and the history of a later one may be missing. In both
+    // cases the leader's switch point on that timeline is used.
     let parent = ours.filter(|_| is_another).and_then(|ours| left_at(ours, leader));
     if parent.is_none() && timeline >= leader.timeline {
         return None;
@@ -95,8 +101,9 @@ pub fn parted(
     Some(Switch { timeline, at })
 }
 
-/// The end of what a server may have in common with a leader that has nothing of its timeline: the parent of that, or
-/// the first timeline that it left elsewhere.
+/// Returns the end of the WAL that a server can share with a leader that has no part of the
+/// server's timeline. This is the server's first switch point that the leader does not have, or
+/// else the switch point on its parent timeline.
 fn left_at(ours: &[Switch], leader: &Lineage) -> Option<Switch> {
     let first = ours.iter().find(|switch| !leader.history.contains(switch));
     first.or(ours.last()).copied()
@@ -110,7 +117,8 @@ mod tests {
         switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
     }
 
-    /// 3 began on 1 at 700. A leader that began 2 before, with no standby, parted where it left 1.
+    /// Timeline 3 branched off timeline 1 at 700. An earlier leader that started timeline 2 without
+    /// a standby diverged at its own switch point on timeline 1.
     #[test]
     fn ways_part_where_the_leader_left_the_common_timeline() {
         let leader = Lineage { timeline: 3, history: way(&[(1, 700)]), ..Lineage::default() };
@@ -127,7 +135,7 @@ mod tests {
         assert_eq!(parted(1, None, &leader, false), parts(1, &[]), "timeline 1 has no history");
     }
 
-    /// Only what lay behind the end of the leader's timeline was counted, which may be nothing.
+    /// Counting only the WAL after the end of the leader's timeline could report no loss at all.
     #[test]
     fn of_a_second_primary_all_that_it_wrote_counts() {
         let history = way(&[(1, 700), (2, 900)]);
@@ -141,7 +149,8 @@ mod tests {
         assert_eq!((parts(false), parts(true)), (None, Some(way(&[(1, 700)])[0])));
     }
 
-    /// Nothing was reported of it, as there is no parent from which it could be counted. Promise P2.
+    /// The first timeline has no parent to count from, but the loss must still be reported. Promise
+    /// P2.
     #[test]
     fn of_a_second_primary_on_the_first_timeline_the_end_counts() {
         let leader = Lineage { timeline: 2, history: way(&[(1, 700)]), ..Lineage::default() };

@@ -1,4 +1,5 @@
-//! How far the present leader, or the last one, was heard to be: the bound for what may be lost.
+//! Tracks the last reported WAL position of the current or most recent leader, against which
+//! possible data loss is measured.
 use serde::{Deserialize, Serialize};
 
 use super::timelines::Timelines;
@@ -6,26 +7,28 @@ use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// The present leader, or the last one, by its own facts.
+/// The current or most recent leader, as described by its own facts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastLeader {
-    /// The number of its lease; 0: it is unknown.
+    /// Epoch of the leader's lease, or 0 if unknown.
     pub epoch: u64,
-    /// The timeline that it wrote; 0: it is unknown.
+    /// Timeline that the leader wrote, or 0 if unknown.
     pub on: u32,
-    /// The furthest position that it reported there.
+    /// Highest LSN that the leader reported on that timeline.
     pub at: Lsn,
-    /// The parent of that timeline, and the switch point; `None`: none is known.
+    /// Parent of that timeline and the switch point, or `None` if unknown.
     pub left: Option<Switch>,
 }
 
 impl LastLeader {
-    /// This, unless it wrote before the cluster followed another one: that binds no member any more.
+    /// Returns `self`, or the default value if the leader wrote before this cluster became a
+    /// standby cluster. Such a position no longer constrains any member.
     pub fn binding(self, cluster: &ClusterState) -> LastLeader {
         if self.on < cluster.binds_from { LastLeader::default() } else { self }
     }
 
-    /// The recorded timelines, and the leader's own, which it may not have lived to record.
+    /// Returns the recorded timelines plus the leader's own timeline, because the leader may have
+    /// failed before recording it.
     pub fn timelines(&self, cluster: &ClusterState) -> Timelines {
         let mut known = cluster.timelines.clone();
         let newer = known.newest().is_none_or(|newest| newest < self.on);
@@ -35,8 +38,9 @@ impl LastLeader {
         known
     }
 
-    /// The furthest position that it is known to have reached, on the way to the newest timeline:
-    /// WAL that an earlier timeline had beyond the beginning of the next is given up already.
+    /// Returns the highest LSN that the leader is known to have reached in the history of the
+    /// newest timeline. WAL of an earlier timeline beyond its switch point has already been
+    /// abandoned.
     pub fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
         let kept = |on, at| timelines.kept(on, at).map_or(at, |(_, kept)| kept);
         let status = &cluster.status;
@@ -48,8 +52,8 @@ impl LastLeader {
 mod tests {
     use super::*;
 
-    /// Cut off before it could record where its timeline began: what it took over counts all the
-    /// same, and the tail that its parent had beyond that does not.
+    /// The leader was partitioned before it could record the switch point of its timeline. The WAL
+    /// that it inherited still applies, but the parent's WAL beyond the switch point does not.
     #[test]
     fn timeline_that_was_not_recorded_counts() {
         let left = Some(Switch { timeline: 2, at: Lsn(500) });
@@ -70,7 +74,7 @@ mod tests {
         assert_eq!(last.timelines(&known).kept(2, Lsn(900)), Some((2, Lsn(500))));
     }
 
-    /// All members lack it, and none of them could lead.
+    /// No member has the abandoned WAL, so requiring it would make every member ineligible.
     #[test]
     fn a_tail_that_was_given_up_bounds_no_candidate() {
         let last = LastLeader { epoch: 4, on: 2, at: Lsn(900), left: None };

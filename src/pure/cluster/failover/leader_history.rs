@@ -1,4 +1,5 @@
-//! The changes of leader that the log remembers: their phases, and what the new leaders lacked.
+//! Records leader changes in the replicated state: the timing of their phases and the WAL that each
+//! new leader lacked.
 use super::data_loss::Loss;
 use super::phases::LeaderChange;
 use crate::cluster::state::ClusterState;
@@ -6,11 +7,11 @@ use crate::cluster::state::command::Outcome;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
-/// Changes of leader that are kept.
+/// Maximum number of leader changes that are retained.
 const CHANGES_MAX: usize = 100;
 
 impl ClusterState {
-    /// The change of leader by which this timeline was left at this position.
+    /// Returns the leader change that branched off at the switch point `left`.
     pub fn change_at(&self, left: Switch) -> Option<&LeaderChange> {
         self.leader_changes.iter().rev().find(|change| change.left == Some(left))
     }
@@ -25,10 +26,10 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// Checks that this says more than the log knows of the loss.
+    /// Checks that `loss` adds information to the recorded loss.
     ///
     /// # Errors
-    /// It does not, or a member could not read it.
+    /// Returns an error if it adds nothing, or if some member could not read the entry.
     pub fn check_loss(&self, loss: &Loss) -> Result<(), Problem> {
         self.check_takes_events()?;
         let known = self.losses.iter().find(|known| known.left == loss.left);
@@ -51,7 +52,8 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// A new leader has begun its timeline: notes what it lacks of the position that the one before had reported.
+    /// Records the WAL that a new leader lacks compared with the previous leader's last reported
+    /// LSN. Called when the new leader has started its timeline.
     pub(crate) fn note_last_report(&mut self, at: &str) {
         let (timeline, end) = (self.status.timeline, self.status.optime);
         let kept = self.timelines.kept(timeline, end).filter(|_| timeline > 0);
@@ -87,7 +89,8 @@ mod tests {
         assert_eq!((found(7), found(2)), (Some(7), None));
     }
 
-    /// a had reported 900 when its lease ended, and b went on from 700. a's data are back later.
+    /// `a` had reported LSN 900 when its lease ended, and `b` continued from 700. The data of `a`
+    /// becomes available later.
     #[test]
     fn a_loss_is_known_by_the_last_report_and_then_by_the_data() {
         let member = |name: &str| Member {
@@ -126,7 +129,8 @@ mod tests {
         assert_eq!(known(&state), [(left, 950, Some(found("a", 3)))], "proposed once more");
     }
 
-    /// WAL that the new leader holds is not lost; a leader that reported nothing is not guessed at.
+    /// WAL that the new leader has is not lost. No loss is estimated for a leader that reported
+    /// nothing.
     #[test]
     fn no_loss_is_made_up() {
         let lost = |timeline, reported| {

@@ -1,10 +1,12 @@
-//! Pause, Patroni's maintenance mode: while it lasts nothing happens by itself.
+//! Implements pause, Patroni's maintenance mode, during which no automatic action is taken.
 //!
-//! Invariant: between the entry that begins a pause and the one that ends it ([`Command::EndPause`], or the operator's
-//! word in [`Command::LeaderIsDown`]) no lease ends by time, and what was judged before it and lands later is void. So
-//! the holder's guard needs no deadline meanwhile ([`NEVER`](super::NEVER)): nobody else may be granted the
-//! lease before that guard has one again. One exception: the lease of a leader that the operator says is down
-//! ([`Command::ReplaceLeader`]). It still ends by time only, so that a leader that is up after all hands over instead.
+//! Invariant: between the entry that starts a pause and the entry that ends it
+//! ([`Command::EndPause`], or the operator's confirmation in [`Command::LeaderIsDown`]), no lease
+//! expires. An expiry that was decided before the pause but committed later is rejected. The
+//! holder's guard therefore needs no deadline during a pause ([`NEVER`](super::NEVER)), and no
+//! other member may be granted the lease until that guard has a deadline again. The one exception
+//! is the lease of a leader that the operator has declared down ([`Command::ReplaceLeader`]). That
+//! lease still has to expire, so that a leader that is in fact running hands over instead.
 //!
 //! [`Command::EndPause`]: super::command::Command::EndPause
 //! [`Command::LeaderIsDown`]: super::command::Command::LeaderIsDown
@@ -16,48 +18,53 @@ use crate::cluster::state::{ClusterState, HistoryRow, Pause};
 use crate::postgres::wal::timeline_history::Switch;
 
 impl ClusterState {
-    /// Nothing may happen by itself: the pause is in force, or its end waits for the holder.
+    /// Returns true if automatic actions are disabled: the pause is active, or the resume is
+    /// waiting for the lease holder.
     pub fn is_paused(&self) -> bool {
         self.pause.is_some()
     }
 
-    /// The configuration asks for it: no guard needs a deadline.
+    /// Returns true if the configuration requests a pause, in which case no guard needs a deadline.
     pub fn pause_is_in_force(&self) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.resumed.is_none())
     }
 
-    /// The member whose guard has no deadline yet although the operator has resumed; `None`: nobody is waited for.
+    /// Returns the member whose guard still has no deadline although the operator has resumed, or
+    /// `None` if no resume is waiting.
     pub fn resume_waits_for(&self) -> Option<&str> {
         self.pause.as_ref()?.resumed?;
         self.name_of(self.lease.as_ref()?.holder)
     }
 
-    /// A pause keeps the lease of this epoch from running out.
+    /// Returns true if a pause prevents the lease of `epoch` from expiring.
     pub fn keeps_lease(&self, epoch: u64) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.leader_is_down != Some(epoch))
     }
 
-    /// The cluster is paused, and the present lease runs out all the same: the operator says that its holder is down.
+    /// Returns true if the cluster is paused but the current lease can expire, because the operator
+    /// has declared its holder down.
     pub fn replaces_leader(&self) -> bool {
         let ends = self.lease.as_ref().is_some_and(|lease| !self.keeps_lease(lease.epoch));
         self.is_paused() && ends
     }
 
-    /// The pause is in force, and no lease ends by time: PostgreSQL may go without a guard, and no watchdog counts.
+    /// Returns true if the pause is active and no lease can expire. PostgreSQL may then run without
+    /// a guard, and the watchdog does not apply.
     pub fn no_lease_ends(&self) -> bool {
         self.pause_is_in_force() && !self.replaces_leader()
     }
 
-    /// In a pause a lease is granted only as the consequence of an order.
+    /// Returns true if a lease may be granted. During a pause, this requires an operator request.
     pub fn may_grant(&self) -> bool {
         self.failover_in_force || self.pause.as_ref().is_none_or(|pause| pause.handing_over)
     }
 
-    /// The timeline on which the PostgreSQL of this member accepts writes that a person has let it, though another one
-    /// leads, or none; `None`: it does not. A server that is `guarded` had a lease.
+    /// Returns the timeline on which this member's PostgreSQL accepts writes without the lease
+    /// because of a manual intervention, or `None` if it does not. A `guarded` server has held a
+    /// lease and is excluded.
     ///
-    /// A promotion may end with the pause, or after it. Outside of one, the first timeline is an old leader's: no
-    /// promotion begins it.
+    /// A manual promotion may complete as the pause ends, or later. Outside a pause, a primary on
+    /// timeline 1 is a former leader, because no promotion creates that timeline.
     pub fn written_beside(
         &self,
         member: RaftId,
@@ -70,9 +77,10 @@ impl ClusterState {
         (self.is_paused() || sql.timeline > 1).then_some(sql.timeline)
     }
 
-    /// True when this member is recorded as the leader that began the timeline with this history, or took it over from
-    /// a promotion by hand. Where none is, as of the timeline on which the cluster was created or adopted, it counts
-    /// whether the member itself `remembers` that it led.
+    /// Returns true if `member` is recorded as the leader that started the timeline with this
+    /// history, or that took it over after a manual promotion. If no leader is recorded, as for the
+    /// timeline on which the cluster was created or adopted, returns `remembers`: the member's own
+    /// record of having led.
     pub fn has_led(&self, member: &str, way: &[Switch], remembers: bool) -> bool {
         let began = |row: &&HistoryRow| {
             way.last().is_some_and(|left| (row.timeline, row.lsn) == (left.timeline, left.at))
@@ -80,9 +88,9 @@ impl ClusterState {
         self.history.iter().find(began).map_or(remembers, |row| row.new_leader == member)
     }
 
-    /// The difference between a leader's timeline, which has this history, and the one that `member` has written
-    /// without a lease, of the number `beside_on`. `None`: the numbers differ, or no other member is known to have led
-    /// there.
+    /// Describes a timeline ID collision between a leader's timeline, given with its history, and
+    /// the timeline `beside_on` that `member` wrote without a lease. Returns `None` if the IDs
+    /// differ, or if no other member is known to have led on that timeline.
     pub fn other_timeline(
         &self,
         member: &str,
@@ -93,7 +101,7 @@ impl ClusterState {
         is_another.then(|| format!("{member} has another timeline {timeline} than a leader had"))
     }
 
-    /// Called after every change of the configuration.
+    /// Updates the pause state. Called after every configuration change.
     pub(crate) fn note_pause(&mut self, index: u64) {
         let wanted = self.config.is_some() && self.dynamic().pause;
         let handing_over = self.pause.as_ref().is_some_and(|pause| pause.handing_over);
@@ -110,19 +118,21 @@ impl ClusterState {
         self.end_pause_without_leader();
     }
 
-    /// Without a holder there is no guard to wait for.
+    /// Completes a pending resume if there is no lease holder, because there is then no guard to
+    /// wait for.
     pub(crate) fn end_pause_without_leader(&mut self) {
         if self.lease.is_none() {
             self.pause.take_if(|pause| pause.resumed.is_some());
         }
     }
 
-    /// True when the end of a lease was judged before the last pause began, or would end one during it.
+    /// Returns true if a lease expiry must be rejected, because it was decided before the last
+    /// pause started or would end a lease during a pause.
     pub(crate) fn is_void(&self, epoch: u64, judged_at: Option<u64>) -> bool {
         self.keeps_lease(epoch) || judged_at.unwrap_or(0) < self.last_pause
     }
 
-    /// The holder's guard has a deadline again.
+    /// Ends the pause after the holder has reported that its guard has a deadline again.
     pub(crate) fn end_pause(&mut self, epoch: u64, resumed: u64) -> Outcome {
         if self.pause.as_ref().and_then(|pause| pause.resumed) != Some(resumed) {
             return Outcome::refused("the cluster was paused again, or the pause is over");
@@ -130,9 +140,10 @@ impl ClusterState {
         self.with_lease(epoch, |s| s.pause = None)
     }
 
-    /// The operator answers for it that the holder's PostgreSQL does not run: its guard is waited for no longer, and
-    /// the lease ends by time again.
-    /// Or, of a leader whose lease is over: it does not write by `failsafe_mode` either.
+    /// Applies the operator's confirmation that the holder's PostgreSQL is not running. The resume
+    /// no longer waits for the holder's guard, and the lease can expire again. If the lease has
+    /// already ended, this confirms that the former leader is not writing under `failsafe_mode`
+    /// either.
     pub(crate) fn leader_is_down(&mut self, epoch: u64) -> Outcome {
         if self.lease.is_none() && self.epoch == epoch && self.failsafe.take().is_some() {
             return Outcome::Done;

@@ -1,30 +1,32 @@
-//! The phases of a change of leader: how long the cluster was without one, and what took the time.
+//! Defines the phases of a leader change, which show how long the cluster had no leader and where
+//! the time was spent.
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Millis;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Times in ms since the leader before gave its last sign of life. All were taken on one node, the
-/// arbiter, by its monotonic clock. `None`: it did not see that.
+/// Times in ms since the previous leader's last heartbeat. The arbiter measures all of them with
+/// its monotonic clock. `None` means that the arbiter did not observe the phase.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Phases {
-    /// The connection to that leader ended. A host that falls silent keeps it.
+    /// The connection to the previous leader closed. The connection to a host that stops responding
+    /// stays open.
     pub noticed: Option<Millis>,
-    /// Its lease was over: run out, or given back.
+    /// The previous leader's lease expired or was released.
     pub lease_over: Option<Millis>,
-    /// The members had sent their positions, or were waited for long enough.
+    /// The members reported their WAL positions, or the wait for them timed out.
     pub positions: Option<Millis>,
-    /// The next leader had the lease.
+    /// The new leader was granted the lease.
     pub granted: Option<Millis>,
-    /// Its PostgreSQL had left recovery.
+    /// The new leader's PostgreSQL left recovery.
     pub promoted: Option<Millis>,
-    /// Its commits were acknowledged: none waited for a standby that is not there.
+    /// The new leader could acknowledge commits without waiting for an absent standby.
     pub writable: Option<Millis>,
 }
 
 impl Phases {
-    /// The phases by name, in their order.
+    /// Returns the phases with their names, in chronological order.
     pub fn named(&self) -> [(&'static str, Option<Millis>); 6] {
         [
             ("noticed", self.noticed),
@@ -37,17 +39,17 @@ impl Phases {
     }
 }
 
-/// A change of leader, as the arbiter timed it.
+/// A leader change as timed by the arbiter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaderChange {
-    /// Number of the grant.
+    /// Epoch of the new leader's lease.
     pub epoch: u64,
     /// Name of the new leader.
     pub leader: String,
-    /// The timeline that it left, and where: its row in `history`. `None`: it began no timeline, or
-    /// that was not seen.
+    /// Switch point of the new leader's timeline, which identifies its row in `history`. `None` if
+    /// the leader started no timeline or the arbiter did not observe it.
     pub left: Option<Switch>,
-    /// The times.
+    /// Times of the phases.
     pub phases: Phases,
 }

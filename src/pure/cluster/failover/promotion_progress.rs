@@ -1,38 +1,40 @@
-//! Patience with a standby that is being promoted: slow work is waited for, work that stands still is not.
+//! Defines the timeouts for a promotion. Surus waits for slow WAL replay, but not for stalled
+//! replay.
 //!
-//! PostgreSQL accepts writes only after it has replayed all WAL that it has, however long that takes. To
-//! stop it meanwhile would throw the work away: it begins again at its last restartpoint, and the next
-//! candidate, which was chosen by what it has received as well, has as much to replay.
+//! PostgreSQL accepts writes only after it has replayed all the WAL that it has, however long that
+//! takes. Stopping it would discard this work, because replay resumes from the last restartpoint.
+//! The next candidate, which is also chosen by received WAL, would have just as much to replay.
 use crate::cluster::Millis;
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync::counts_on_standbys_of;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Time in which replay may stand still, besides that of a restore_command.
+/// Time for which replay may stall, in addition to the restore_command timeout.
 const STANDSTILL_MS: Millis = 110_000;
-/// Limit for one run of a restore_command that has WAL which no member received.
+/// Timeout for one run of restore_command when the archive may hold WAL that no member received.
 const LEFT_ARCHIVE_MS: Millis = 300_000;
 
-/// Limits of a promotion.
+/// Timeouts of a promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// Limit for one run of restore_command, in ms; then PostgreSQL is promoted without the archive.
+    /// Timeout for one run of restore_command, in ms. After it, PostgreSQL is promoted without the
+    /// archive.
     pub restore_ms: Millis,
-    /// Time without progress of replay after which the promotion has failed, in ms.
+    /// Time without replay progress after which the promotion has failed, in ms.
     pub standstill_ms: Millis,
 }
 
 impl Patience {
-    /// In an ordinary cluster everything that counts was streamed, and an archive that hangs is soon
-    /// given up. One that followed another site's archive (`needs_archive`) may have its newest WAL
-    /// there alone.
+    /// Returns the timeouts for a promotion. In an ordinary cluster all relevant WAL was streamed,
+    /// so a hanging archive is abandoned quickly. In a cluster that followed another site's archive
+    /// (`needs_archive`), the newest WAL may exist only there.
     pub fn new(needs_archive: bool, retry_timeout_ms: Millis) -> Patience {
         let restore_ms = if needs_archive { LEFT_ARCHIVE_MS } else { retry_timeout_ms };
         Patience { restore_ms, standstill_ms: restore_ms + STANDSTILL_MS }
     }
 }
 
-/// Replay, as it was last seen to move.
+/// The last observed progress of WAL replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replay {
     position: Option<Lsn>,
@@ -45,8 +47,8 @@ impl Replay {
         Replay { moved_at: now, ..Replay::default() }
     }
 
-    /// Takes over what was seen `now`, and returns for how long replay has stood still, in ms. `None`
-    /// could not be seen, and is no progress.
+    /// Records an observation at `now` and returns how long replay has been stalled, in ms. A value
+    /// that could not be observed is `None` and is not progress.
     pub fn note(&mut self, now: Millis, position: Option<Lsn>, segment: Option<String>) -> Millis {
         let has_moved = position.is_some() && position != self.position
             || segment.is_some() && segment != self.segment;
@@ -59,27 +61,32 @@ impl Replay {
     }
 }
 
-/// True where a standby on the timeline `own` has led under its lease already: the one that was `reserved` with the
-/// lease has begun. 0: none was reserved, or its own is not known.
+/// Returns true if a standby on timeline `own` has already led under its lease, that is, if the
+/// timeline `reserved` with the lease has started. A value of 0 means that no timeline was reserved
+/// or that the standby's timeline is unknown.
 pub fn has_begun(reserved: u32, own: u32) -> bool {
     reserved != 0 && own >= reserved
 }
 
-/// True for a standby on the timeline `own` that has led under its present lease, by which it is promoted once. Its
-/// timeline may not show that: a `leader` that went on from adopted data has not begun the `reserved` one. But while the
-/// log counts on standbys that it has named, they lack what would be acknowledged right after the promotion. The next
-/// grant names the leader alone, and reserves another number.
+/// Returns true if a standby on timeline `own` has already led under its current lease. A lease
+/// permits only one promotion. The timeline may not show an earlier term as primary, because a
+/// `leader` that continued from adopted data has not started the `reserved` timeline. But if the
+/// replicated state lists synchronous standbys that this leader named, they would lack the commits
+/// acknowledged right after the promotion. The next grant names only the leader and reserves a new
+/// timeline ID.
 pub fn has_led_before(cluster: &ClusterState, leader: &str, reserved: u32, own: u32) -> bool {
     has_begun(reserved, own) || counts_on_standbys_of(leader, cluster)
 }
 
-/// True while a `pre_promote` that said no at this time keeps its node from leading: for the ttl in force.
+/// Returns true while a `pre_promote` failure at time `at` keeps its node from leading, which lasts
+/// for the effective ttl.
 pub fn has_declined(at: Millis, ttl_ms: Millis, now: Millis) -> bool {
     now < at.saturating_add(ttl_ms)
 }
 
-/// True where a write to the disk under the data directory, or a new client, has waited since `begun`, and for longer
-/// than the ttl in force: such a leader gives way, and no such member is promoted.
+/// Returns true if a write to the data directory's disk, or a new client connection, has been
+/// pending since `begun` for longer than the effective ttl. A leader in this condition steps down,
+/// and a standby is not promoted.
 pub fn hangs_since(begun: Millis, ttl_ms: Millis, now: Millis) -> bool {
     now > begun.saturating_add(ttl_ms)
 }
@@ -90,7 +97,8 @@ mod tests {
     use crate::cluster::membership::node_key::NodeKey;
     use crate::cluster::state::Sync;
 
-    /// A replica ten minutes behind was stopped after two, and began anew, again and again.
+    /// With a fixed timeout of two minutes, a replica that is ten minutes behind would be restarted
+    /// indefinitely.
     #[test]
     fn replay_that_gets_on_is_never_overdue() {
         let mut replay = Replay::begin(0);
@@ -112,7 +120,7 @@ mod tests {
         assert!(!has_begun(3, 2) && !has_begun(3, 0) && !has_begun(0, 2));
     }
 
-    /// Each of the two alone shows it.
+    /// Either condition is sufficient.
     #[test]
     fn a_standby_has_led_by_its_timeline_or_by_its_standbys() {
         let (leader, sync_standby) = (String::from("a"), vec![String::from("b")]);

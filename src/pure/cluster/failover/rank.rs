@@ -1,5 +1,5 @@
-//! The ranking of the members for the next lead: one verdict for each, in the order of Patroni's
-//! candidate rules.
+//! Ranks the candidates for the next leader and produces a verdict for each member, following the
+//! order of Patroni's candidate rules.
 use std::cmp::Reverse;
 
 use super::eligibility::{Candidate, Election, Ineligible, eligible};
@@ -7,7 +7,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Verdict};
 use crate::postgres::wal::lsn::Lsn;
 
-/// The winner's id, and a verdict for each member.
+/// Returns the winner's ID and a verdict for each member.
 pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
     let judged: Vec<(&Candidate, Result<Score, Ineligible>)> =
         candidates.iter().map(|c| (c, judge(election, candidates, c))).collect();
@@ -22,8 +22,8 @@ pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<
     (best.map(|(_, c)| c.id), verdicts)
 }
 
-/// The name of the one that is preferred `among` these; `all` are the members, the last leader
-/// included.
+/// Returns the name of the best candidate in `among`. `all` contains every member, including the
+/// last leader.
 pub fn furthest<'a>(
     election: &Election,
     all: &[Candidate],
@@ -34,8 +34,8 @@ pub fn furthest<'a>(
     best.map(|(_, name)| name.as_str())
 }
 
-/// Ordered as candidates are preferred: the wanted one, then one whose last promotion did not fail, timeline, position,
-/// logical slots that would go on, priority.
+/// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
+/// promotion, timeline, WAL position, number of ready logical slots, and priority.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
@@ -66,15 +66,16 @@ fn judge(
     Ok(Score { wanted, failed, timeline, position, slots, priority })
 }
 
-/// The timeline that this member was to begin in vain; 0: a leader has begun one since, or it did not fail. Chosen once
-/// more it would most likely fail again, and the furthest would be chosen for ever. Of several that failed the one goes
-/// first that failed first.
+/// Returns the timeline of this member's last failed promotion, or 0 if there was none or a later
+/// promotion succeeded. Such a member would probably fail again, and would be chosen indefinitely
+/// if it is furthest ahead. Among several such members, the one that failed first is preferred.
 fn failed_promotion(facts: &Facts) -> u32 {
     let is_last = facts.sql.as_ref().is_some_and(|sql| sql.timeline < facts.failed_timeline);
     if is_last { facts.failed_timeline } else { 0 }
 }
 
-/// `is_passed`: of those that may lead another one is further than the `best`.
+/// Returns the verdict for one candidate. `is_passed` is true if another eligible member is further
+/// ahead than `best`.
 fn verdict(
     cluster: &ClusterState,
     candidate: &Candidate,
@@ -111,7 +112,7 @@ fn verdict(
     }
 }
 
-/// The reason why another is preferred, in Patroni's words where it has some.
+/// Returns the reason why the winner is preferred, using Patroni's wording where it exists.
 fn why_not(own: &Score, winner: &Score, name: &str) -> String {
     if winner.wanted {
         return format!("may lead, but {name} was named by the operator");

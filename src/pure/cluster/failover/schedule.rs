@@ -1,11 +1,11 @@
-//! When a scheduled action is not carried out any more.
+//! Decides when a scheduled action is too late to run.
 use jiff::Timestamp;
 
-/// Shortest lateness in ms at which a scheduled action is dropped.
+/// Lower bound, in ms, for the delay after which a scheduled action is dropped.
 const LATE_MS: u64 = 15_000;
 
-/// True when the time of a scheduled action has passed by too much: the cluster was down, or the
-/// clock was set. Who planned it for the night does not expect it at noon.
+/// Returns true if a scheduled action is long overdue, because the cluster was down or the clock
+/// was changed. An operator who scheduled it for the night does not expect it to run at noon.
 pub fn is_stale(at: Timestamp, now: Timestamp, loop_wait_ms: u64) -> bool {
     let late_ms = now.as_millisecond() - at.as_millisecond();
     u64::try_from(late_ms).is_ok_and(|late| late > LATE_MS.max(loop_wait_ms * 3 / 2))

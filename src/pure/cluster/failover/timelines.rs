@@ -1,8 +1,8 @@
-//! The beginning of each timeline: its parent and the switch point, from its history file.
+//! Records the parent and the switch point of each timeline, as read from its history file.
 //!
-//! Numbers of timelines are reserved and skipped, so nothing follows from a number. And a position
-//! means something only on the way that leads to it: WAL that a deposed leader wrote after the
-//! switch is no progress.
+//! Timeline IDs are reserved and may be skipped, so an ID alone implies nothing about ancestry. An
+//! LSN is meaningful only within its timeline history: WAL that a deposed leader wrote after the
+//! switch point is not progress.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Timelines that are remembered at most.
+/// Maximum number of recorded timelines.
 const TIMELINES_MAX: usize = 10_000;
 
-/// For every timeline that a leader of this cluster began, or had as an ancestor: its parent, and
-/// the switch point.
+/// The parent and the switch point of every timeline that a leader of this cluster started or had
+/// as an ancestor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timelines(BTreeMap<u32, Switch>);
 
@@ -23,12 +23,13 @@ impl Timelines {
         self.0.is_empty()
     }
 
-    /// The newest that is known to have begun; `None`: none is recorded.
+    /// Returns the newest timeline that is known to have started, or `None` if none is recorded.
     pub fn newest(&self) -> Option<u32> {
         self.0.last_key_value().map(|(timeline, _)| *timeline)
     }
 
-    /// The parent of this timeline, and the switch point; `None`: no leader is known to have come this way.
+    /// Returns the parent and the switch point of `timeline`, or `None` if it is not in the history
+    /// of any known leader.
     pub fn began(&self, timeline: u32) -> Option<Switch> {
         self.0.get(&timeline).copied()
     }
@@ -38,12 +39,14 @@ impl Timelines {
         self.0.values().any(|known| *known == switch)
     }
 
-    /// True where a leader is known to have begun a timeline between these two.
+    /// Returns true if a leader is known to have started a timeline strictly between `older` and
+    /// `newer`.
     pub fn began_between(&self, older: u32, newer: u32) -> bool {
         self.0.keys().any(|timeline| older < *timeline && *timeline < newer)
     }
 
-    /// Takes over a timeline's history file: `way`, oldest first.
+    /// Records the switch points from the history file of `timeline`, which are ordered oldest
+    /// first.
     pub fn note(&mut self, timeline: u32, way: &[Switch]) {
         let next = way.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
         self.0.extend(next.zip(way.iter().copied()));
@@ -52,9 +55,9 @@ impl Timelines {
         }
     }
 
-    /// The part of a server's WAL that lies on the way to the newest timeline: the timeline at
-    /// which the two ways part, and the position up to which it counts there. `None`: it is not
-    /// recorded where its timeline began.
+    /// Returns the part of a server's WAL that belongs to the history of the newest timeline: the
+    /// timeline on which the two histories diverge, and the last shared LSN on it. Returns `None`
+    /// if the switch point of the server's timeline is not recorded.
     pub fn kept(&self, timeline: u32, position: Lsn) -> Option<(u32, Lsn)> {
         let Some(newest) = self.newest().filter(|newest| timeline < *newest) else {
             return Some((timeline, position));
@@ -68,12 +71,13 @@ impl Timelines {
             let Some(began) = self.0.get(&on).filter(|began| began.timeline < on) else { break };
             (on, end) = (began.timeline, end.min(began.at));
         }
-        // Older than all that is recorded: left before the first switch that is.
+        // A timeline older than all recorded timelines ended before the first recorded switch
+        // point.
         let first = way.last().filter(|first| on < first.timeline)?;
         Some((on, end.min(first.at)))
     }
 
-    /// The switches on the way to a timeline, newest first, as far as they are recorded.
+    /// Returns the recorded switch points in the history of `timeline`, newest first.
     fn way(&self, timeline: u32) -> Vec<Switch> {
         let before = |switch: &Switch| {
             self.0.get(&switch.timeline).copied().filter(|older| older.timeline < switch.timeline)
@@ -90,7 +94,8 @@ mod tests {
         switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
     }
 
-    /// 3 and 4 were set aside for leaders that failed; 5 began on 2. Then 6 began on 2, too.
+    /// Timelines 3 and 4 were reserved for leaders that failed. Timeline 5 branched off timeline 2,
+    /// and later so did timeline 6.
     #[test]
     fn a_position_counts_as_far_as_the_newest_way_took_it_over() {
         let mut known = Timelines::default();

@@ -1,21 +1,22 @@
-//! A planned exchange is over for the leader that stopped once a member that may lead has received
-//! all of its WAL: what it acknowledged is not lost then.
+//! Determines when a switchover is complete for the stopped leader. Once an eligible member has
+//! received all of the leader's WAL, no acknowledged commit can be lost.
 use super::eligibility::may_lead;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// The members that are waited for: the named one, or all.
+/// Returns the members to wait for: the named member, or all members if `name` is `None`.
 pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
     let is_awaited = |member: &str| name.is_none_or(|name| name == member);
     let members = cluster.members.iter().filter(|(_, member)| is_awaited(&member.name));
     members.map(|(id, _)| *id).collect()
 }
 
-/// The name of one that has said that it holds the WAL of this timeline up to `end` (exclusive).
-/// Who may not lead does not count, nor, where none is named, who is outside the synchronous set:
-/// the arbiter would choose another. `heard` gives a member's facts.
+/// Returns the name of a member that reports having the WAL of this timeline up to `end`
+/// (exclusive). Ineligible members are ignored, and so are members outside the synchronous set if
+/// no candidate is named, because the arbiter would not choose them. The closure returns a member's
+/// facts.
 pub fn receiver<'a>(
     cluster: &'a ClusterState,
     heard: impl Fn(&RaftId) -> Option<&'a Facts>,

@@ -1,8 +1,10 @@
-//! Whose key is whose, by the log: a connection stands while each end is known to the other by it.
+//! Maps members to their keys according to the Raft log. A peer connection stays open only while
+//! each end recognizes the key of the other end.
 //!
-//! A member tells its key itself, on a connection that the password let in; from then on the place
-//! is that key's, whoever knows the password. A node that lost its state directory has lost its
-//! Raft id with its key: it is a new member, and nobody has to be told.
+//! A member registers its own key over a connection that was authenticated by password. From then
+//! on only that key can act as the member, regardless of who knows the password. A node that loses
+//! its state directory loses its Raft ID together with its key. It joins as a new member, so no
+//! other node has to be notified.
 use std::collections::BTreeMap;
 
 use super::node_key::NodeKey;
@@ -11,12 +13,12 @@ use crate::cluster::RaftId;
 use crate::cluster::state::{ClusterState, REMOVED_MAX};
 use crate::problem::{Problem, problem};
 
-/// The keys of the members and of those that were removed.
+/// The keys of current and removed members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KnownKeys {
-    /// Names and keys of the members; `None`: the member has not told it yet.
+    /// Name and key of each member. The key is `None` until the member has registered it.
     members: BTreeMap<RaftId, (String, Option<NodeKey>)>,
-    /// Members that are known by another member's book alone, which has no names.
+    /// Members that are known only from another member's address book, which contains no names.
     nameless: Vec<RaftId>,
     removed: Vec<RaftId>,
     revoked: Vec<NodeKey>,
@@ -24,7 +26,8 @@ pub struct KnownKeys {
 }
 
 impl KnownKeys {
-    /// A member that others name and our log does not yet; what the log says counts more.
+    /// Adds a member that a peer has reported but the local Raft log does not contain yet. The Raft
+    /// log takes precedence.
     pub fn add_named(&mut self, id: RaftId, addr: &str, key: NodeKey) {
         if !self.removed.contains(&id) && !self.is_member(id) {
             self.members.insert(id, (addr.to_owned(), Some(key)));
@@ -32,7 +35,7 @@ impl KnownKeys {
         }
     }
 
-    /// The name that the log has for this member; `None`: it has none.
+    /// Returns the name of this member in the Raft log, or `None` if the log does not contain it.
     pub fn name(&self, id: RaftId) -> Option<&str> {
         let named = self.members.get(&id).filter(|_| !self.nameless.contains(&id));
         named.map(|(name, _)| name.as_str())
@@ -42,33 +45,36 @@ impl KnownKeys {
         self.members.contains_key(&id)
     }
 
-    /// True when one of these keys, which were proved, is the one that this member is known by.
+    /// Returns true if the member's registered key is among the authenticated keys in `proved`.
     pub fn is_proved(&self, id: RaftId, proved: &[NodeKey]) -> bool {
         let known = self.members.get(&id).and_then(|(_, key)| *key);
         known.is_some_and(|known| proved.contains(&known))
     }
 
-    /// True for the key of any member.
+    /// Returns true if `key` belongs to a member.
     pub fn is_of_member(&self, key: NodeKey) -> bool {
         self.members.values().any(|(_, known)| *known == Some(key))
     }
 
-    /// The member of whose key this is true; `None`: of none.
+    /// Returns the member whose key satisfies the predicate, if any.
     pub fn member_whose_key(&self, is_it: impl Fn(NodeKey) -> bool) -> Option<RaftId> {
         let mut members = self.members.iter();
         members.find(|(_, (_, key))| key.is_some_and(&is_it)).map(|(id, _)| *id)
     }
 
-    /// True when a node may be let in by its key alone: there are other members, or tokens.
+    /// Returns true if a node could be admitted without a password, that is, if other members have
+    /// keys or join tokens exist.
     pub fn may_admit(&self) -> bool {
         let keys = self.members.values().filter(|(_, key)| key.is_some());
         !self.tokens.is_empty() || keys.count() > 1
     }
 
-    /// Judges a node that no password lets in: a member by its key, any other by a token that it has proved.
+    /// Checks a node that has not authenticated by password. A member is admitted by its key, and
+    /// any other node by the join token that it authenticated with.
     ///
     /// # Errors
-    /// It is no member, and has no token that counts. The sentence is for both logs.
+    /// Returns an error if the node is not a member and has no valid token. Both nodes log the
+    /// message.
     pub fn admit(
         &self,
         id: RaftId,
@@ -85,11 +91,11 @@ impl KnownKeys {
         }
     }
 
-    /// Judges a node that greets under this id and name, and has proved these keys: its present
-    /// one, and those that it had before.
+    /// Validates the ID and name that a node claims in its handshake. `proved` contains the keys
+    /// that the node authenticated with: its current key, followed by its previous keys.
     ///
     /// # Errors
-    /// It is not that member, or was removed. The sentence is for both logs.
+    /// Returns an error if the node is not that member or was removed. Both nodes log the message.
     pub fn check(&self, id: RaftId, name: &str, proved: &[NodeKey]) -> Result<(), Problem> {
         if self.removed.contains(&id) || proved.iter().any(|key| self.revoked.contains(key)) {
             return Err(removed(id, name));
@@ -105,7 +111,8 @@ impl KnownKeys {
         }
     }
 
-    /// Keys are told only once every member has a version that shows its own.
+    /// Rejects a node without a key once any key is registered. Keys are registered only after
+    /// every member runs a version that presents its key.
     fn check_without_key(&self, name: &str) -> Result<(), Problem> {
         let in_use = self.members.values().any(|(_, key)| key.is_some());
         let told =
@@ -114,7 +121,7 @@ impl KnownKeys {
     }
 }
 
-/// The sentence for a member that was removed and is back with its old state.
+/// Returns the error for a removed member that has reconnected with its old state.
 pub fn removed(id: RaftId, name: &str) -> Problem {
     problem!(
         "{name} ({id:016x}) was removed from the cluster: move its raft.data_dir aside and start it \
@@ -136,8 +143,8 @@ impl ClusterState {
         }
     }
 
-    /// The key of a member that is no more is refused, unless another has it too: else a member
-    /// could take the key of that one down with it.
+    /// Revokes the key of a removed member, unless another member has the same key. Without this
+    /// exception, a member could get another member's key revoked by claiming it.
     pub(crate) fn revoke(&mut self, key: NodeKey) {
         if self.members.values().all(|member| member.key != Some(key)) {
             self.revoked.push(key);
@@ -183,7 +190,8 @@ mod tests {
         assert_eq!(known.check(7, "n7", &[key(9)]), Ok(()), "a stranger may ask to join");
     }
 
-    /// Until every member shows a key, those that cannot are let in; afterwards nobody without one.
+    /// Nodes without a key are admitted until every member presents one, and are rejected
+    /// afterwards.
     /// Spec: SEC-17.
     #[test]
     fn a_node_without_a_key_is_let_in_while_no_key_is_known() {
@@ -248,7 +256,7 @@ mod tests {
         assert_eq!((known.name(1), known.name(9)), (Some("n1"), None), "that is its address");
     }
 
-    /// A member that gives another's key for its own, and is removed, does not take that one down.
+    /// Removing a member that claimed another member's key does not lock out the other member.
     #[test]
     fn nobody_gets_the_key_of_another_revoked() {
         let mut state = cluster([Some(key(1)), Some(key(1)), None]);

@@ -1,16 +1,18 @@
-//! The key by which the others know a node: drawn with its Raft id, and as long-lived.
+//! Defines the key that identifies a node to its peers. The key is generated together with the Raft
+//! ID and has the same lifetime.
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::problem::{Problem, problem};
 
-/// The public half of a node's key (Ed25519); as text, 64 hexadecimal digits.
+/// The public key of a node (Ed25519). Its text form is 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct NodeKey(pub [u8; 32]);
 
-// In four parts, not byte by byte: the simulator writes keys after each event.
+// Formats four words instead of 32 bytes for speed, because the simulator formats keys after every
+// event.
 impl fmt::Display for NodeKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (parts, _) = self.0.as_chunks::<8>();

@@ -1,11 +1,12 @@
-//! The removal of a member from the replicated state for good: ordered by the operator, carried out
-//! by the arbiter.
+//! Removes a member permanently from the replicated state. The operator requests the removal, and
+//! the arbiter performs it.
 use crate::cluster::RaftId;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::{ClusterState, Kept, Member, REMOVED_MAX};
 
 impl ClusterState {
-    /// The reason why this member must stay, by the replicated state alone; `None` when it may go.
+    /// Returns the reason why this member cannot be removed, based only on the replicated state, or
+    /// `None` if it can be removed.
     pub fn objection_to_removal(&self, id: RaftId) -> Option<String> {
         let Some(member) = self.members.get(&id) else {
             return Some(format!("{id:016x} is no member of the cluster"));
@@ -28,14 +29,16 @@ impl ClusterState {
         })
     }
 
-    /// The reason why an order to remove this member is refused. With `even_if_alive` its leader stops counting on
-    /// it first: one that goes on streaming would stay in the synchronous set for ever.
+    /// Returns the reason for rejecting a request to remove this member. With `even_if_alive`, the
+    /// request is accepted for a synchronous standby, and the leader first removes it from the
+    /// synchronous set. A member that continues to stream would otherwise stay in the set
+    /// indefinitely.
     pub fn objection_to_order(&self, id: RaftId, even_if_alive: bool) -> Option<String> {
         let may_wait = even_if_alive && self.leader_counts_on(id);
         self.objection_to_removal(id).filter(|_| !may_wait)
     }
 
-    /// True while there is a leader that has this member as a synchronous standby.
+    /// Returns true if this member is a synchronous standby of the current leader.
     pub fn leader_counts_on(&self, id: RaftId) -> bool {
         let (leader, name) = (self.leader(), self.name_of(id));
         let Some(sync) = self.sync.as_ref().filter(|it| leader == Some(&*it.leader)) else {
@@ -44,7 +47,7 @@ impl ClusterState {
         name != leader && sync.sync_standby.iter().any(|standby| name == Some(&**standby))
     }
 
-    /// Notes the operator's request; repeating it does no harm.
+    /// Records the operator's removal request. This is idempotent.
     pub(crate) fn remove_member(&mut self, id: RaftId, even_if_alive: bool) -> Outcome {
         if let Some(rejection) = self.objection_to_order(id, even_if_alive) {
             return Outcome::refused(rejection);
@@ -65,7 +68,7 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// The membership change is applied: this node is a member, by this description.
+    /// Applies the membership change that adds `member`.
     pub fn admit_member(&mut self, id: RaftId, member: Member) {
         let name = member.name.clone();
         if self.members.insert(id, member).is_none() {
@@ -74,7 +77,7 @@ impl ClusterState {
         }
     }
 
-    /// The membership change is applied: this id is never a member again.
+    /// Applies the membership change that removes a member. Its ID can never be a member again.
     pub fn forget_member(&mut self, id: RaftId) {
         if let Some(member) = self.members.remove(&id) {
             member.key.into_iter().for_each(|key| self.revoke(key));
@@ -130,7 +133,8 @@ mod tests {
         assert_eq!(state.apply(9, remove(3)), Outcome::Done);
     }
 
-    /// From the order on the member is neither granted the lease nor counted on.
+    /// Once its removal is requested, a member is neither granted the lease nor added to the
+    /// synchronous set.
     #[test]
     fn whoever_is_being_removed_gets_nothing_any_more() {
         let mut state = cluster();
@@ -168,7 +172,7 @@ mod tests {
         assert_eq!((state.members.len(), state.removed.clone()), (2, vec![3]));
     }
 
-    /// The next order about this member is a new one.
+    /// A later request for the same member does not inherit `even_if_alive`.
     #[test]
     fn an_order_that_insists_ends_with_its_outcome() {
         let mut state = cluster();
@@ -183,7 +187,8 @@ mod tests {
         assert!(state.removing_alive.is_empty());
     }
 
-    /// Nothing else ends that: it streams, and is synchronous. Without a leader it may be the only one that holds all.
+    /// A streaming synchronous standby leaves the set only if the leader removes it. Without a
+    /// leader, it may be the only member that has all commits.
     /// Spec: CON-6, SEC-16.
     #[test]
     fn a_synchronous_standby_is_removed_only_with_a_leader() {
@@ -197,7 +202,7 @@ mod tests {
         assert!(refused(&mut state, insists).contains("synchronous set"));
     }
 
-    /// A member that lost its state directory is back under the name of its former self.
+    /// A member that lost its state directory has rejoined under its old name.
     #[test]
     fn a_synchronous_name_binds_only_the_last_that_has_it() {
         let sync = Some(Sync { leader: "n2".into(), ..Sync::default() });

@@ -1,57 +1,58 @@
-//! Join tokens as the log knows them (SEC-12, SEC-14): which nodes each lets in, and until when.
+//! Defines join tokens as stored in the Raft log (SEC-12, SEC-14): which nodes each token admits,
+//! and until when.
 //!
-//! The log holds the public half of a key that follows from a token's secret. So no node can join
-//! by the content of the log, of a dump, or of a backup of either.
+//! The log contains only the public half of a key that is derived from the token's secret. A node
+//! therefore cannot join using the contents of the log, a dump, or a backup of either.
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::node_key::NodeKey;
 use crate::problem::{Problem, problem};
 
-/// Hexadecimal digits of a token's key that name it.
+/// Number of hexadecimal digits of a token's key that form its ID.
 const ID_DIGITS: usize = 8;
 
-/// A token that was issued.
+/// An issued join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IssuedToken {
-    /// Proved by a node that has the secret.
+    /// Public key with which a node that has the secret authenticates.
     pub key: NodeKey,
-    /// The nodes that it lets in.
+    /// The kind of node that the token admits.
     pub role: TokenRole,
-    /// Seconds since 1970 at which it ends.
+    /// Expiry time in seconds since the Unix epoch.
     pub until_s: u64,
-    /// Number of nodes that it still lets in.
+    /// Number of remaining uses.
     pub uses: u32,
-    /// True when the operator has taken it back.
+    /// True if the operator has revoked the token.
     #[serde(default)]
     pub revoked: bool,
 }
 
-/// The nodes that a token lets in.
+/// The kind of node that a token admits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TokenRole {
     #[default]
     Any,
-    /// With PostgreSQL, and with a vote as soon as there is one to be had.
+    /// A node with PostgreSQL that gets a vote as soon as one is available.
     Voter,
-    /// With PostgreSQL, and without a vote until it is promoted by order.
+    /// A node with PostgreSQL that has no vote until the operator promotes it.
     Learner,
-    /// Without PostgreSQL.
+    /// A node without PostgreSQL.
     Witness,
 }
 
 impl IssuedToken {
-    /// The beginning of its key, by which operators name it.
+    /// Returns the prefix of the key by which operators refer to the token.
     pub fn id(&self) -> String {
         self.key.to_string().chars().take(ID_DIGITS).collect()
     }
 
-    /// Checks that it still lets a node in.
+    /// Checks that the token is still valid.
     ///
     /// # Errors
-    /// It ended; the sentence says how.
+    /// Returns an error if the token is revoked, used up or expired.
     pub fn check(&self, now_s: u64) -> Result<(), Problem> {
         let how = match () {
             () if self.revoked => String::from("was revoked"),
@@ -62,16 +63,16 @@ impl IssuedToken {
         Err(problem!("the token {} {how}: make another with `surus ctl token new`", self.id()))
     }
 
-    /// The time of its end, for people.
+    /// Returns the expiry time for display.
     pub fn until(&self) -> String {
         let until = i64::try_from(self.until_s).ok().and_then(|s| Timestamp::from_second(s).ok());
         until.unwrap_or(Timestamp::MAX).to_string()
     }
 
-    /// Checks that it is for nodes of this kind.
+    /// Checks that the token admits this kind of node.
     ///
     /// # Errors
-    /// It is for others.
+    /// Returns an error if the token is for another role.
     pub fn suits(&self, name: &str, is_witness: bool) -> Result<(), Problem> {
         let id = self.id();
         match (self.role, is_witness) {
@@ -89,10 +90,10 @@ impl IssuedToken {
     }
 }
 
-/// Checks that the token of this key was issued by this cluster and still lets a node in.
+/// Returns the token with this key if this cluster issued it and it is still valid.
 ///
 /// # Errors
-/// The reason, in a sentence for the node that joins.
+/// Returns a message for the joining node.
 pub fn usable(tokens: &[IssuedToken], key: NodeKey, now_s: u64) -> Result<&IssuedToken, Problem> {
     let token = tokens.iter().find(|token| token.key == key).ok_or(
         "this cluster does not know the token: it is for another one, or was issued long ago; make one with \

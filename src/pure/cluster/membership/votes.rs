@@ -1,17 +1,19 @@
-//! Members that get no vote: by the operator's order, or by a tag in their own file (CON-11).
+//! Tracks non-voting members, which are designated by the operator or by a tag in their
+//! configuration file (CON-11).
 use crate::cluster::RaftId;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Outcome;
 
 impl ClusterState {
-    /// True for a member that stays a learner, and becomes one if it votes. A member that is removed while it answers may
-    /// be the arbiter, which hands over before it loses its vote.
+    /// Returns true if the member must be a learner, and must be demoted if it is a voter. This
+    /// includes a member that is being removed while reachable. It may be the arbiter, which
+    /// transfers leadership before it loses its vote.
     pub fn is_without_vote(&self, id: RaftId) -> bool {
         let tagged = self.members.get(&id).is_some_and(|member| member.tags.novote());
         tagged || self.without_vote.contains(&id) || self.removing_alive.contains(&id)
     }
 
-    /// Repeating it does no harm.
+    /// Grants or withdraws a member's vote. This is idempotent.
     pub(crate) fn set_vote(&mut self, id: RaftId, vote: bool) -> Outcome {
         let Some(member) = self.members.get(&id) else {
             return Outcome::refused(format!("{id:016x} is no member of the cluster"));

@@ -1,8 +1,8 @@
-//! The way of WAL from the leader to a replica, along `replicatefrom`.
+//! Computes the path of WAL from the leader to a replica by following `replicatefrom` tags.
 use crate::cluster::RaftId;
 use crate::cluster::state::{ClusterState, Member};
 
-/// The members through which this one streams, itself first, its leader left out.
+/// Returns the members through which `own` streams, starting with `own` and excluding the leader.
 pub fn way_to_the_leader(cluster: &ClusterState, own: RaftId) -> Vec<&Member> {
     let leader = cluster.lease.as_ref().map(|lease| lease.holder);
     let mut way = Vec::new();
@@ -16,8 +16,9 @@ pub fn way_to_the_leader(cluster: &ClusterState, own: RaftId) -> Vec<&Member> {
     way
 }
 
-/// True for a replica that hears from the leader through an archive alone, or through a member that does: the leader
-/// keeps no deleted rows for it, and a copy of a logical slot would be of no use there.
+/// Returns true if the replica, or one of its upstream members, receives WAL only from an archive.
+/// The leader retains no deleted rows for such a replica, so a copy of a logical slot would be
+/// useless there.
 pub fn is_fed_by_archive(way: &[&Member]) -> bool {
     way.iter().any(|member| member.tags.nostream())
 }
@@ -29,7 +30,8 @@ mod tests {
     use super::*;
     use crate::cluster::state::{Lease, Purpose};
 
-    /// n1 leads; n2 reads the archive, n3 streams from it, n4 from the leader, n5 and n6 from each other.
+    /// n1 is the leader. n2 follows the archive, n3 streams from n2, n4 streams from the leader,
+    /// and n5 and n6 stream from each other.
     /// Spec: SL-11, TG-8.
     #[test]
     fn behind_a_member_that_reads_the_archive_there_are_no_logical_slots() {

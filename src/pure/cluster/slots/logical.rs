@@ -1,9 +1,10 @@
-//! Permanent logical slots, which outlive their leader.
+//! Maintains permanent logical slots, which survive a leader change.
 //!
-//! A consumer of logical decoding goes on at the new leader only where the slot is there, with the
-//! WAL and the catalog rows behind it. Up to PostgreSQL 16 a replica copies the slot's file from its
-//! leader and moves the slot as the leader's moves. From 17 on, PostgreSQL does that itself for a
-//! slot with the `failover` property, on replicas that stream directly from the leader.
+//! A logical decoding consumer can resume on the new leader only if the slot exists there, together
+//! with the WAL and catalog rows that it needs. Up to PostgreSQL 16, a replica copies the slot's
+//! file from the leader and advances the copy along with the leader's slot. Since version 17,
+//! PostgreSQL does this itself for slots with the `failover` property, on replicas that stream
+//! directly from the leader.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -13,24 +14,25 @@ use crate::cluster::failover::timelines::Timelines;
 use crate::config::{Decoding, Dynamic};
 use crate::postgres::wal::lsn::Lsn;
 
-/// The change that a replica's copy of the leader's slot needs.
+/// The action required on a replica's copy of a leader's slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Copy it from the leader, which takes a restart.
+    /// Copy the slot from the leader, which requires a restart.
     Copy,
-    /// Drop it: it cannot be used any more, and is copied anew.
+    /// Drop the copy because it is unusable. The slot is then copied again.
     Drop,
-    /// Move it forwards, to this position.
+    /// Advance the copy to this LSN.
     Advance(Lsn),
 }
 
-/// The permanent logical slots; none in a standby cluster, which has no primary to decode on.
+/// Returns the permanent logical slots. A standby cluster has none, because it has no primary to
+/// decode on.
 pub fn wanted(dynamic: &Dynamic) -> Vec<(String, Decoding)> {
     let slots = dynamic.permanent_slots.iter().filter(|_| dynamic.standby_cluster.is_none());
     slots.filter_map(|slot| Some((slot.name.clone(), slot.logical.clone()?))).collect()
 }
 
-/// The next step of a replica for one slot. `replayed`: beyond it no slot can be moved.
+/// Returns a replica's next action for one slot. A slot cannot be advanced beyond `replayed`.
 pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option<Step> {
     let leaders = leaders.filter(|slot| !slot.physical && !slot.lost)?;
     let Some(own) = own else { return Some(Step::Copy) };
@@ -44,35 +46,39 @@ pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option
     (to > own.confirmed_flush_lsn).then_some(Step::Advance(to))
 }
 
-/// What a node remembers of the permanent logical slots, also over a restart of its daemon.
+/// A node's record of the permanent logical slots, which persists across daemon restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Known {
     slots: BTreeMap<String, State>,
-    /// The node followed a leader when it looked last: once it leads, its copies have to be judged.
+    /// True if the node followed a leader at the last update. Its copies must be validated when it
+    /// becomes the leader.
     follows: bool,
-    /// The timeline on which this node led last, while its slots are as it left them; else 0.
+    /// The timeline on which this node last led, as long as its slots are unchanged since then.
+    /// Otherwise 0.
     #[serde(default)]
     led_on: u32,
 }
 
-/// One slot, as this node has it.
+/// The state of one slot on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
-    /// The transaction that our copy must have passed: catalog rows deleted before it may be gone.
-    /// `None`: the leader keeps no rows for us yet.
+    /// The transaction ID that the local copy must reach, because catalog rows deleted before it
+    /// may have been removed. `None` if the leader does not retain rows for this node yet.
     needs: Option<u32>,
-    /// A consumer can go on with our copy.
+    /// True if a consumer can resume from the local copy.
     ready: bool,
-    /// The last leader had it, and our copy was of no use: its consumer has to begin anew.
+    /// True if the previous leader had the slot but the local copy was unusable, so that the
+    /// consumer must start over.
     lost: bool,
-    /// That copy is dropped: one that is there again was made by the operator.
+    /// True if the local copy was dropped. A slot of this name that appears later was created by
+    /// the operator.
     dropped: bool,
 }
 
 impl Known {
-    /// Takes account of a replica's slots beside its leader's. Slots that are neither wanted nor there
-    /// are forgotten. `kept`: the oldest transaction whose deleted rows the leader keeps for this
-    /// replica; 0: it keeps none.
+    /// Updates the state from a replica's slots and its leader's slots. Slots that are neither
+    /// configured nor present are forgotten. `kept` is the oldest transaction whose deleted rows
+    /// the leader retains for this replica, or 0 if it retains none.
     pub fn look(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot], kept: u32) {
         (self.follows, self.led_on) = (true, 0);
         for name in wanted {
@@ -90,14 +96,14 @@ impl Known {
         self.forget(wanted, own);
     }
 
-    /// The same on a replica on which no consumer will go on. If it leads all the same one day, the slots
-    /// that its leader had are lost, and not made anew.
+    /// Updates the state on a replica on which no consumer will resume. If this replica ever
+    /// becomes the leader, the previous leader's slots are treated as lost and are not recreated.
     pub fn look_without_use(&mut self, wanted: &[&str], own: &[Slot], leaders: &[Slot]) {
         (self.follows, self.led_on) = (true, 0);
         let is_there = |name: &str| leaders.iter().any(|slot| slot.name == name && !slot.physical);
         for name in wanted.iter().filter(|name| is_there(name)) {
             let ready = own.iter().any(|slot| slot.name == **name && slot.synced);
-            // One that is here and was no copy is the operator's.
+            // An existing slot that was never a copy belongs to the operator.
             let new = State { dropped: true, ..State::default() };
             let state = self.slots.entry((*name).to_owned()).or_insert(new);
             *state = State { ready, dropped: state.dropped, ..State::default() };
@@ -105,24 +111,26 @@ impl Known {
         self.forget(wanted, own);
     }
 
-    /// This node led, and follows another from now on: its slots stand where they did then, and rows that
-    /// they need are deleted under the next leader. They are ready again once they have caught up.
+    /// Records that this former leader now follows another member. Its slots remain at their old
+    /// positions, while the new leader may remove rows that they need. They become ready again once
+    /// they have caught up.
     pub fn follow(&mut self) {
         self.follows = true;
         self.slots.values_mut().filter(|s| !s.lost).for_each(|state| *state = State::default());
     }
 
-    /// Takes account of a replica's copy that is about to be dropped.
+    /// Records that a replica's copy is about to be dropped.
     pub fn drop_copy(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
             *state = State::default();
         }
     }
 
-    /// Takes account of a leader's own slots; the names of those that are to be dropped. A node that left
-    /// the very timeline on which it led last has replayed no other leader's WAL since: its slots are as
-    /// good as they were then, unless it has followed another leader with them, or one has `begun` a timeline
-    /// while this node was away: a consumer that read there would skip as much here.
+    /// Validates a leader's slots and returns the names of the slots to drop. A node whose timeline
+    /// branches directly off the timeline on which it last led has replayed no other leader's WAL,
+    /// so its slots remain valid. This does not apply if it has followed another leader since, or
+    /// if `begun` shows that another leader started a timeline while this node was down. A consumer
+    /// that read from that leader would skip the same amount of WAL here.
     pub fn judge(&mut self, wanted: &[&str], sql: &SqlFacts, begun: &Timelines) -> Vec<String> {
         let has_left = sql.left.is_some_and(|left| left.timeline == self.led_on);
         if self.follows && has_left && !begun.began_between(self.led_on, sql.timeline) {
@@ -133,8 +141,9 @@ impl Known {
         useless
     }
 
-    /// The same by the slots alone. After a promotion the copies are dropped with which no consumer may
-    /// go on; they, and those that are missing, count as lost from then on.
+    /// Validates a leader's slots without considering timelines. After a promotion, copies from
+    /// which no consumer can resume are returned for dropping. These copies and the missing slots
+    /// are treated as lost from then on.
     fn lead(&mut self, wanted: &[&str], own: &[Slot]) -> Vec<String> {
         let is_there = |name: &str| own.iter().any(|slot| slot.name == name && !slot.physical);
         let judges = std::mem::replace(&mut self.follows, false);
@@ -155,21 +164,23 @@ impl Known {
         self.slots.iter().filter(is_due).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The operator wants this slot kept although its copy is not ready, and answers for what its consumer gets.
+    /// Marks a slot as ready because the operator wants it kept and accepts the consequences for
+    /// its consumer.
     pub fn keep(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
             *state = State { ready: true, ..State::default() };
         }
     }
 
-    /// A copy that was not ready has been dropped ahead of a promotion. As its consumer is there at the first moment of
-    /// the new leader, it may have made another slot before this node looks.
+    /// Records that a copy that was not ready was dropped before a promotion. Its consumer can
+    /// connect as soon as the promotion completes, and may create a new slot before the next poll.
     pub fn lose(&mut self, name: &str) {
         let lost = State { lost: true, dropped: true, ..State::default() };
         self.slots.insert(name.to_owned(), lost);
     }
 
-    /// A slot has been dropped here: one that is there from now on was made by the operator, or by its consumer.
+    /// Records that a slot was dropped here. A slot of this name that appears later was created by
+    /// the operator or by its consumer.
     pub fn note_dropped(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
             state.dropped = true;
@@ -181,35 +192,36 @@ impl Known {
         self.slots.retain(|name, _| wanted.contains(&name.as_str()) || exists(name));
     }
 
-    /// True for a slot that a leader makes. One that its consumer has lost is made by the operator alone.
+    /// Returns true if the leader must create this slot. A lost slot is recreated only by the
+    /// operator.
     pub fn is_missing(&self, name: &str, own: &[Slot]) -> bool {
         !own.iter().any(|slot| slot.name == name) && !self.is_lost(name)
     }
 
-    /// True for a slot that the last leader had and this one must not make anew: its consumer would
-    /// miss changes without a word.
+    /// Returns true if the previous leader had this slot and this leader must not recreate it,
+    /// because its consumer would silently miss changes.
     pub fn is_lost(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| state.lost)
     }
 
-    /// True where a consumer can go on with our copy.
+    /// Returns true if a consumer can resume from the local copy.
     pub fn is_ready(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| state.ready)
     }
 
-    /// Number of these slots with which a consumer could go on here.
+    /// Returns the number of `wanted` slots from which a consumer could resume here.
     pub fn count_ready(&self, wanted: &[(String, Decoding)]) -> usize {
         wanted.iter().filter(|(name, _)| self.is_ready(name)).count()
     }
 
-    /// True for a slot that `slots` has, or had until lately, unless it was dropped here: one that is there again
-    /// was made by the operator, or by its consumer.
+    /// Returns true if the slot is or recently was configured in `slots` and has not been dropped
+    /// here. A slot that appears after the drop was created by the operator or by its consumer.
     pub fn knows(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| !state.dropped)
     }
 }
 
-/// True when transaction `one` is older than `other`: numbers begin anew after 2³².
+/// Returns true if transaction `one` is older than `other`. Transaction IDs wrap around at 2³².
 fn precedes(one: u32, other: u32) -> bool {
     one.wrapping_sub(other).cast_signed() < 0
 }

@@ -1,6 +1,8 @@
-//! A replica beside its leader: what its copies of the permanent logical slots need.
+//! Compares a replica with its leader to decide what its copies of the permanent logical slots
+//! need.
 //!
-//! Invariant: a copy that nothing moves is dropped. It would hold WAL here for ever, and deleted rows on the leader.
+//! Invariant: a copy that nothing advances is dropped. Otherwise it would retain WAL on the replica
+//! and deleted rows on the leader indefinitely.
 use super::cascade::{is_fed_by_archive, way_to_the_leader};
 use super::logical::{Known, Step, step};
 use super::synchronization::{blocks_worker, streams_from_leader};
@@ -11,22 +13,23 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::config::{Decoding, Dynamic};
 use crate::postgres::slot::slot_name;
 
-/// A replica, and the slots that its leader said last to have.
+/// A replica, together with the slots that its leader last reported.
 #[derive(Clone, Debug)]
 pub struct Replica<'a> {
-    /// The members through which it streams, itself first.
+    /// The members through which the replica streams, starting with the replica itself.
     way: Vec<&'a Member>,
     sql: &'a SqlFacts,
     leaders: &'a [Slot],
-    /// No consumer will ever go on here.
+    /// True if no consumer will ever resume on this replica.
     is_of_no_use: bool,
-    /// Its tags let it stream directly from the leader.
+    /// True if the replica's tags let it stream directly from the leader.
     is_direct: bool,
 }
 
 impl<'a> Replica<'a> {
-    /// This node beside its leader; `None` while that is not known to be a primary. `heard` gives a
-    /// member's latest facts; `never_leads`: its tags forbid it.
+    /// Returns this node's view of the leader's slots, or `None` until the leader is known to be a
+    /// primary. The closure returns a member's latest facts. `never_leads` is true if this node's
+    /// tags forbid promotion.
     pub fn beside_leader(
         (own, never_leads): (RaftId, bool),
         cluster: &'a ClusterState,
@@ -41,7 +44,7 @@ impl<'a> Replica<'a> {
         Some(Replica { way, sql, leaders: &theirs.slots, is_of_no_use, is_direct })
     }
 
-    /// Takes account of the copies that are there, and of how far they are.
+    /// Records in `known` which copies exist and how far they have advanced.
     pub fn look(&self, wanted: &[(String, Decoding)], known: &mut Known) {
         let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
         match self.is_of_no_use {
@@ -50,8 +53,9 @@ impl<'a> Replica<'a> {
         }
     }
 
-    /// The next step of each slot that needs one. A slot that PostgreSQL synchronizes needs none, once
-    /// a local slot of the same name is gone. Where none is of use, those go that are `known`.
+    /// Returns the next action for each slot that needs one. A slot that PostgreSQL synchronizes
+    /// needs none once the local slot of the same name is dropped. On a replica where no consumer
+    /// will resume, the copies tracked in `known` are dropped.
     pub fn steps<'w>(
         &self,
         wanted: &'w [(String, Decoding)],
@@ -97,8 +101,8 @@ impl<'a> Replica<'a> {
         can_synchronize && !own.physical && !own.active && blocks_worker(own, self.leaders)
     }
 
-    /// The oldest transaction whose deleted catalog rows the leader keeps for this replica, directly or
-    /// through the member that it streams from; 0: it keeps none.
+    /// Returns the oldest transaction whose deleted catalog rows the leader retains for this
+    /// replica, directly or through its upstream member, or 0 if the leader retains none.
     fn rows_kept(&self) -> u32 {
         let names = self.way.iter().map(|member| slot_name(&member.name));
         let mut slots = names.filter_map(|name| named(self.leaders, &name));
@@ -128,7 +132,7 @@ mod tests {
         vec![(String::from("cdc"), Decoding { database: String::new(), plugin: String::new() })]
     }
 
-    /// n1 leads and is at 50; this is n2.
+    /// Runs the closure on the replica n2, whose leader n1 has a slot at LSN 50.
     fn seen<T>(tags: serde_json::Value, sql: &SqlFacts, look: impl FnOnce(&Replica<'_>) -> T) -> T {
         let never_leads = tags["nofailover"] == true;
         let lease = Some(Lease::new(1, 1, 30_000, Purpose::Lead));
@@ -165,7 +169,7 @@ mod tests {
         assert_eq!(next(170_000, vec![slot("cdc", 20)]), Some(Step::Advance(Lsn(50))));
     }
 
-    /// Runs `look` on a replica whose leader has the failover slots `cdc` and `sub`.
+    /// Runs the closure on a replica whose leader has the failover slots `cdc` and `sub`.
     fn with_failover_slots<T>(
         (is_direct, streams): (bool, bool),
         own: Vec<Slot>,
@@ -217,7 +221,8 @@ mod tests {
         }
     }
 
-    /// A replica that was tagged while it had a copy kept WAL until its disk was full.
+    /// Otherwise a replica that is tagged while it has a copy would retain WAL until its disk is
+    /// full.
     /// Spec: SL-11.
     #[test]
     fn a_copy_that_no_consumer_will_use_is_dropped() {
@@ -242,7 +247,8 @@ mod tests {
         assert!(!drops(never_leads(), &known, slot("cdc", 50)), "the operator has made one since");
     }
 
-    /// A member that reads the archive may lead, and would make a slot that begins behind what its consumer has.
+    /// A member that follows the archive may become the leader. A slot created there would start
+    /// after the consumer's position.
     /// Spec: SL-25.
     #[test]
     fn a_leader_without_copies_makes_no_slot_anew() {
@@ -260,7 +266,7 @@ mod tests {
         assert!(known.is_ready("cdc"), "PostgreSQL has copied it, and the tag may go");
     }
 
-    /// The leader keeps them by the slot that the replica streams by.
+    /// The leader retains the rows through the physical slot that the replica streams from.
     #[test]
     fn deleted_rows_are_kept_while_the_replica_streams() {
         let sql = standby(150_000, vec![slot("cdc", 50)]);

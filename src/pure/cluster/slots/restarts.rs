@@ -1,28 +1,29 @@
-//! The restarts by which copied logical slots take effect on a replica: one replica after the other.
+//! Staggers the replica restarts that are needed to activate copied logical slots.
 use std::collections::BTreeMap;
 
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::{Millis, RaftId};
 
-/// Pause between the restarts of two replicas for their slots, in ms: until then each has heard of the
-/// other's.
+/// Interval between the slot restarts of two replicas, in ms. It is long enough for each replica to
+/// learn of the other's restart.
 const TURN_MS: Millis = 1_500;
-/// Least time between two restarts of one replica for the same slot, in ms.
+/// Minimum interval between two restarts of a replica for the same slot, in ms.
 const RESTART_AGAIN_MS: Millis = 60_000;
 
-/// The restarts of one replica, and the slots that wait for the next.
+/// Tracks a replica's past restarts and the slots that are waiting for the next restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restarts {
-    /// Since when slots wait for a restart (CLOCK_BOOTTIME, ms); `None`: none do.
+    /// Time since which slots have been waiting for a restart (CLOCK_BOOTTIME, ms), or `None` if
+    /// none are waiting.
     waits_since: Option<Millis>,
-    /// The slots for which this replica was restarted, and when.
+    /// The slots for which this replica was restarted, with the time of the restart.
     restarted_for: BTreeMap<String, Millis>,
 }
 
 impl Restarts {
-    /// True when this replica's turn has come to restart for the slots that wait. `others`: the facts of
-    /// the other members that are not silent; `rests`: none is restarted by itself now. Called in every round, also while
-    /// none waits.
+    /// Returns true if this replica should now restart for the waiting slots. `others` contains the
+    /// facts of the other reachable members. `restarts_disabled` is true while automatic restarts
+    /// are not allowed. Must be called in every round, even if no slot is waiting.
     pub fn is_due(
         &mut self,
         waits: &[&str],
@@ -42,13 +43,13 @@ impl Restarts {
         !early && !again && !rests && !others.iter().any(restarts)
     }
 
-    /// This replica restarts now, for these slots.
+    /// Records that this replica is restarting for these slots.
     pub fn note(&mut self, waits: &[&str], now: Millis) {
         self.restarted_for.extend(waits.iter().map(|name| ((*name).to_owned(), now)));
     }
 }
 
-/// True for a replica without one of these slots.
+/// Returns true if the member is a replica that lacks one of these slots.
 fn lacks(facts: &Facts, names: &[&str]) -> bool {
     let replica = facts.sql.as_ref().filter(|sql| sql.in_recovery);
     let has = |name: &str| replica.is_some_and(|sql| sql.slots.iter().any(|s| s.name == name));
@@ -67,7 +68,8 @@ mod tests {
         Facts { raft_id, tags: tags.into(), sql, ..Facts::default() }
     }
 
-    /// Another one that lacks the slot counts for its turn only, and not if it never leads.
+    /// Another replica that lacks the slot delays this one by a single interval, and not at all if
+    /// it is tagged nofailover.
     #[test]
     fn a_replica_waits_no_longer_than_for_its_turn() {
         let due = |other: &Facts, after: Millis| {
@@ -82,7 +84,7 @@ mod tests {
         assert_eq!(due(&replica(1, &json!({"nofailover": true})), 0), (true, true));
     }
 
-    /// Else none would be left for readers, or to confirm commits.
+    /// Otherwise no replica might be left to serve reads or to acknowledge commits.
     #[test]
     fn no_replica_restarts_beside_another() {
         let due = |phase| {

@@ -34,7 +34,7 @@ pub struct Synchronization {
 }
 
 impl Synchronization {
-    /// Returns the plan for the member `own`. `heard` gives a member's latest facts.
+    /// Returns the plan for the member `own`. The closure returns a member's latest facts.
     pub fn new<'a>(
         own: RaftId,
         cluster: &ClusterState,

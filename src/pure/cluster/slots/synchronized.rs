@@ -1,12 +1,13 @@
-//! The standbys that consumers of logical decoding wait for.
+//! Selects the standbys that logical decoding consumers wait for.
 //!
-//! A leader that dies may have sent a consumer what no standby had: the consumer goes on behind it, and misses what
-//! the next leader writes up to there. From PostgreSQL 17 on a slot with the property `failover` sends only what
-//! all slots in `synchronized_standby_slots` have. PostgreSQL waits for them without a limit, and without a word
-//! to the consumer.
+//! A leader that fails may have sent a consumer WAL that no standby had. The consumer then resumes
+//! after that position and misses the changes that the new leader writes up to it. Since PostgreSQL
+//! 17, a slot with the `failover` property sends only WAL that all slots in
+//! `synchronized_standby_slots` have confirmed. PostgreSQL waits for those slots without a timeout
+//! and without notifying the consumer.
 //!
-//! Invariant: a standby is named only while it streams and could lead, so that one that is away
-//! holds up no consumer.
+//! Invariant: a standby is listed only while it is streaming and eligible to lead, so that an
+//! unavailable standby does not block consumers.
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
@@ -15,9 +16,10 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::sync::commits_wait_for;
 use crate::postgres::slot::slot_name;
 
-/// The leader's `synchronized_standby_slots`: the slots of the standbys that stream from it and may follow it, in
-/// synchronous mode those of the synchronous ones. `None`: no consumer would wait, whatever the value is. `fresh`
-/// gives a member's facts that are young enough to decide by.
+/// Returns the leader's `synchronized_standby_slots`: the slots of the standbys that stream from it
+/// and are eligible to succeed it. In synchronous mode, only synchronous standbys are included.
+/// Returns `None` if no consumer would wait regardless of the value. `fresh` returns a member's
+/// facts if they are recent enough.
 pub fn awaited_slots<'a>(
     own: RaftId,
     cluster: &ClusterState,
@@ -37,7 +39,7 @@ pub fn awaited_slots<'a>(
     Some(names.join(", "))
 }
 
-/// True when this member has caught up, and receives what comes by its own slot.
+/// Returns true if this member has caught up and is streaming through its own slot.
 fn streams(member: &str, sql: &SqlFacts) -> bool {
     let slot = slot_name(member);
     let mut senders = sql.replication.iter();

@@ -1,14 +1,16 @@
-//! Logical slots with which no consumer can go on here. They hold WAL and deleted rows all the same.
+//! Finds logical slots from which no consumer can resume on this node. Such slots still retain WAL
+//! and deleted rows.
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
 
-/// Names of the idle logical slots of a standby that are to be dropped, without those that `ignore_slots`
-/// names.
+/// Returns the names of the idle logical slots to drop on a standby, excluding slots matched by
+/// `ignore_slots`.
 ///
-/// In a standby cluster these are all: their consumers would decode what another cluster wrote, and data that were in a
-/// primary cluster before bring them along. Elsewhere it is what a former leader still has (SL-6): `slots` has
-/// their copies follow the leader, and nothing moves the others.
+/// In a standby cluster all such slots are dropped. They are left over from when the data belonged
+/// to a primary cluster, and their consumers would decode WAL written by another cluster. In other
+/// clusters, only the leftover slots of a former leader are dropped (SL-6). Slots configured in
+/// `slots` track the leader, but nothing advances the rest.
 pub fn unusable(sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
     let follows = dynamic.standby_cluster.is_some();
     let decodes = Version(sql.server_version).has(Feature::DECODING_ON_STANDBYS);

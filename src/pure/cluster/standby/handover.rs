@@ -1,5 +1,6 @@
-//! The handover token: the end of the WAL of a cluster that was demoted. A cluster that takes over
-//! from it is not promoted before it has replayed that far, so that nothing is left behind.
+//! Defines the handover token, which identifies the end of the WAL of a demoted cluster. The
+//! cluster that takes over is not promoted until it has replayed up to that point, so that no WAL
+//! is lost.
 use std::fmt;
 use std::str::FromStr;
 
@@ -12,19 +13,20 @@ use crate::problem::{Problem, problem};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
-    /// Identity of the demoted cluster, decimal digits.
+    /// System identifier of the demoted cluster, in decimal digits.
     pub system_identifier: String,
-    /// The timeline on which it stopped.
+    /// Timeline on which the demoted cluster stopped.
     pub timeline: u32,
-    /// Beginning of its shutdown checkpoint.
+    /// Start LSN of the shutdown checkpoint record.
     pub lsn: Lsn,
 }
 
 impl Token {
-    /// Has a standby of this identity, on this timeline, replayed the shutdown checkpoint?
+    /// Checks that a standby with this system identifier and timeline has replayed the shutdown
+    /// checkpoint.
     ///
     /// # Errors
-    /// The missing part, in one sentence.
+    /// Returns an error that describes the unmet condition.
     pub fn is_replayed(&self, identity: &str, timeline: u32, replayed: Lsn) -> Result<(), Problem> {
         if identity != self.system_identifier {
             return Err(problem!(

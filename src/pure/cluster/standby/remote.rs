@@ -1,39 +1,42 @@
-//! Facts of a standby cluster's leader about the cluster that it follows.
+//! Describes what the leader of a standby cluster knows about the remote cluster that it follows.
 //!
-//! Soft state, like all facts: asked again and again, gossiped, never a log entry.
+//! Like all facts, this is soft state: it is polled repeatedly and gossiped, but never written to
+//! the Raft log.
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::facts::RemoteFacts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::config::StandbyCluster;
 
-/// The relation of the remote to this cluster.
+/// The relation of the remote cluster to this cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RemoteRelation {
-    /// It was not polled yet.
+    /// The remote has not been polled yet.
     #[default]
     Unknown,
-    /// It does not answer.
+    /// The remote does not respond.
     Silent,
-    /// Another cluster: never followed, rewound to or copied from.
+    /// An unrelated cluster, which is never used as the source of replication, a rewind or a base
+    /// backup.
     Foreign,
-    /// The cluster that ours is a copy of; or there is only an archive, which cannot be polled.
+    /// The cluster that this cluster is a copy of. Also used if there is only an archive, which
+    /// cannot be polled.
     Same,
 }
 
-/// Polls in a row that must find the slot in use: a single one may see the connection of the member
-/// that we just take over from.
+/// Number of consecutive polls that must find the slot in use. A single poll may still see the
+/// connection of the previous standby leader.
 pub const SLOT_LOOKS: u8 = 2;
 
 impl RemoteFacts {
-    /// Another server keeps the slot: a former leader whose daemon is dead, or one of a foreign
-    /// cluster.
+    /// Returns true if another server is using the slot, such as a former leader whose daemon has
+    /// died or a server of another cluster.
     pub fn slot_is_taken(&self) -> bool {
         self.slot_busy_looks >= SLOT_LOOKS
     }
 
-    /// Those of a primary at `r:5432`, for tests.
+    /// Returns the facts of a primary at `r:5432`, for tests.
     #[cfg(any(test, feature = "testing"))]
     pub fn of_primary(identity: &str, timeline: u32) -> RemoteFacts {
         RemoteFacts {
@@ -46,7 +49,7 @@ impl RemoteFacts {
         }
     }
 
-    /// The relation of the polled remote to a cluster of this identity.
+    /// Returns the relation of the polled remote to a cluster with this system identifier.
     pub fn standing(&self, identity: Option<&str>) -> RemoteRelation {
         match (&self.answered_by, identity) {
             (None, _) => RemoteRelation::Silent,
@@ -56,7 +59,8 @@ impl RemoteFacts {
     }
 }
 
-/// The relation of the remote in `section` to a cluster of this identity, by the last poll.
+/// Returns the relation of the remote in `section` to a cluster with this system identifier,
+/// according to the last poll.
 pub fn standing(
     section: &StandbyCluster,
     facts: Option<&RemoteFacts>,
@@ -69,8 +73,8 @@ pub fn standing(
     }
 }
 
-/// A standby leader that does not stream, while its remote writes on another timeline: only a
-/// comparison tells whether it still can follow.
+/// Returns true if a standby leader is not streaming while its remote writes on another timeline.
+/// Only a comparison of their histories can show whether it can still follow.
 pub fn is_behind_remote(facts: Option<&RemoteFacts>, own: Option<&SqlFacts>) -> bool {
     let (Some(remote), Some(own)) = (facts, own) else { return false };
     let streams = own.replication_state.as_deref() == Some("streaming");
@@ -78,11 +82,11 @@ pub fn is_behind_remote(facts: Option<&RemoteFacts>, own: Option<&SqlFacts>) -> 
     own.in_recovery && !streams && elsewhere && remote.accepts_writes == Some(true)
 }
 
-/// The last poll of the remote by the leader, and the identity of this cluster.
+/// The leader's last poll of the remote, and the system identifier of this cluster.
 pub type Polled<'a> = (Option<&'a RemoteFacts>, Option<&'a str>);
 
-/// True while the leader of a standby cluster is on an older timeline than this member and can still get ours from
-/// the remote: until then nothing has diverged.
+/// Returns true while the standby leader is on an older timeline than this member and can still
+/// obtain this member's timeline from the remote. As long as this holds, nothing has diverged.
 pub fn leader_lacks_timeline(
     section: Option<&StandbyCluster>,
     polled: Polled<'_>,
@@ -92,8 +96,8 @@ pub fn leader_lacks_timeline(
     ours > theirs && section.is_some_and(is_followed)
 }
 
-/// True where the remote accepts writes on an older timeline than this one: no member gets it from there, and a leader
-/// that is on it is rewound.
+/// Returns true if the remote accepts writes on a timeline older than `timeline`. No member can
+/// then obtain `timeline` from the remote, and a leader that is on it is rewound.
 pub fn remote_lacks_timeline(
     section: &StandbyCluster,
     (facts, identity): Polled<'_>,
@@ -134,7 +138,8 @@ mod tests {
         assert_eq!(standing(&archive, None, Some("771")), RemoteRelation::Same);
     }
 
-    /// A replica would wait for ever for a leader that was rewound, or be rewound to one that is late.
+    /// Otherwise a replica would wait indefinitely for a leader that was rewound, or would be
+    /// rewound to a leader that merely lags.
     #[test]
     fn a_leader_lacks_a_timeline_for_as_long_as_it_can_get_it() {
         let section = StandbyCluster { host: Some("r".into()), ..StandbyCluster::default() };

@@ -49,7 +49,7 @@ fn may(cluster: &ClusterState, remote: Option<&RemoteFacts>) -> Result<(), Probl
     cluster.may_be_promoted(&section, Some(&own(100)), remote)
 }
 
-/// It would follow a remote that was given up long ago.
+/// Otherwise the cluster would follow a remote that was abandoned long ago.
 #[test]
 fn the_last_section_counts_of_a_replaced_configuration_too() {
     let mut cluster = cluster();
@@ -162,8 +162,8 @@ fn a_section_that_comes_back_takes_the_order_back() {
     assert_eq!(primary.standby, None, "there is nothing to follow in it");
 }
 
-/// A section that comes, by mistake or for good, takes nothing back of what was acknowledged
-/// here.
+/// Adding the section, whether by mistake or deliberately, does not discard commits that were
+/// acknowledged here.
 #[test]
 fn what_was_acknowledged_binds_until_somebody_has_stood_down() {
     let follows = |cluster: &ClusterState| cluster.only_follows(&cluster.dynamic());
@@ -208,7 +208,7 @@ fn what_was_written_before_it_followed_bounds_no_later_choice() {
     assert!(binds(&cluster, 8), "a slip in the configuration: its leader wrote all the time");
 }
 
-/// Those that it named before its cluster was demoted lack what it acknowledges first. Promise P2.
+/// The standbys that the leader named before the demotion lack its first commits. Promise P2.
 #[test]
 fn a_leader_that_has_followed_has_no_standby_at_first() {
     let copies = [("a".into(), 3), ("b".into(), 8)].into();
@@ -259,7 +259,7 @@ fn a_demotion_leaves_a_token() {
     assert_eq!(token.as_deref(), Some("771:3:0/3000148"));
 }
 
-/// A leader that was lost may have begun a timeline that was reserved since.
+/// A failed leader may have started one of the timelines that were reserved in the meantime.
 #[test]
 fn a_demotion_gives_up_every_timeline_that_was_reserved_before() {
     let demoted = |timeline| {

@@ -1,7 +1,8 @@
-//! The way in which a PATCH changes the dynamic configuration, and the PATCH that a change is.
+//! Applies a PATCH to the dynamic configuration, and computes the PATCH between two configurations.
 use serde_json::{Map, Value};
 
-/// Patroni's PATCH: deep merge of objects, null deletes, everything else replaces.
+/// Applies `patch` as Patroni's PATCH does: objects are merged recursively, null deletes a key, and
+/// any other value replaces the old one.
 pub fn merge(into: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *into = patch.clone();
@@ -17,7 +18,8 @@ pub fn merge(into: &mut Value, patch: &Value) {
                 into.shift_remove(key);
             }
             Some(old) if old.is_object() && value.is_object() => merge(old, value),
-            // A new object is stored as it is written: below `slots`, null is a physical slot.
+            // A new object is stored unchanged, because a null under `slots` defines a physical
+            // slot.
             _ => {
                 into.insert(key.clone(), value.clone());
             }
@@ -25,7 +27,7 @@ pub fn merge(into: &mut Value, patch: &Value) {
     }
 }
 
-/// The patch by which [`merge`] makes `after` out of `before`.
+/// Returns the patch with which [`merge`] turns `before` into `after`.
 pub fn difference(before: &Value, after: &Value) -> Value {
     let (Value::Object(old), Value::Object(new)) = (before, after) else { return after.clone() };
     let gone =
@@ -59,7 +61,7 @@ mod tests {
         assert_eq!(difference(&after, &after), json!({}));
     }
 
-    /// Below `slots`, null is a physical slot.
+    /// A null under `slots` defines a physical slot.
     #[test]
     fn a_new_section_is_stored_as_it_is_written() {
         let merged = |mut into: Value, patch: Value| {

@@ -1,33 +1,35 @@
-//! The version of Surus since which each command exists. A member that reads an entry which it does not know
-//! stops; so none is proposed before every member knows it (CON-21, CON-22).
+//! Records the version of Surus that introduced each command. A member stops when it reads an entry
+//! that it does not understand, so no command is proposed until every member supports it (CON-21,
+//! CON-22).
 use super::command::Command;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
 use crate::problem::{Problem, problem};
 
-/// The three numbers of a version; what follows them does not count.
+/// Major, minor and patch version. Any suffix is ignored.
 type Version = [u32; 3];
 
-/// The version before all of these.
+/// The first release, which predates all features below.
 const FIRST: Version = [0, 1, 0];
-/// The first version that reads the keys of members, and has one.
+/// The first version that has a node key and reads the keys of members.
 const KEYS: Version = [0, 2, 0];
-/// The first version that reads join tokens, and members without a vote.
+/// The first version that reads join tokens and non-voting members.
 const TOKENS: Version = [0, 2, 0];
-/// The first version that reads the phases of a change of leader.
+/// The first version that reads the phases of a leader change.
 const PHASES: Version = [0, 2, 0];
-/// The first version that reads the events of a cluster, and its losses.
+/// The first version that reads cluster events and WAL losses.
 const EVENTS: Version = [0, 2, 0];
-/// The first version that lets an operator replace a leader in a pause.
+/// The first version that lets an operator replace a leader during a pause.
 const REPLACEMENTS: Version = [0, 2, 0];
-/// The first version that removes a member which still answers.
+/// The first version that can remove a member that is still reachable.
 const LIVE_REMOVALS: Version = [0, 2, 0];
 /// The first version that reads messages about the links between members.
 const PROBES: Version = [0, 3, 0];
 
 impl Command {
-    /// The first version that can read this command; `None`: all can. A new command names its version
-    /// here, and so does a known one with a new field that is set.
+    /// Returns the first version that can read this command, or `None` if all versions can. A new
+    /// command must declare its version here, and so must an existing command when a new field is
+    /// set.
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
@@ -81,37 +83,40 @@ impl ClusterState {
     /// Checks that every member can read this command.
     ///
     /// # Errors
-    /// One would stop at it; the sentence names it.
+    /// Returns an error that names a member that would stop at the command.
     pub fn check_known(&self, command: &Command) -> Result<(), Problem> {
-        // A member that cannot read the state itself has stopped already.
+        // A member that cannot read the current state has already stopped.
         let Some(since) = command.since().filter(|since| self.since() < Some(*since)) else {
             return Ok(());
         };
         match command {
-            // It ends the time in which an upgrade can be taken back, and its member waits for that.
+            // Registering a key ends the period in which a downgrade is possible, and the
+            // registering member already waits for that.
             Command::SetMember { .. } => self.check_since(since),
             _ => self.check_takes(since),
         }
     }
 
-    /// Checks that members may tell their keys.
+    /// Checks that members may register their keys.
     ///
     /// # Errors
-    /// One could not read them; the sentence names it.
+    /// Returns an error that names a member that could not read the keys.
     pub fn check_takes_keys(&self) -> Result<(), Problem> {
         if self.has_keys() { Ok(()) } else { self.check_since(KEYS) }
     }
 
-    /// Checks that events and losses may be kept in the state.
+    /// Checks that events and losses may be stored in the state.
     ///
     /// # Errors
-    /// A member could not read it, or may still go back to a version that could not.
+    /// Returns an error if a member could not read them, or could still be downgraded to a version
+    /// that cannot.
     pub(crate) fn check_takes_events(&self) -> Result<(), Problem> {
         self.check_takes(EVENTS)
     }
 
-    /// Checks that no member needs a version of before: what is new counts from the first key on, so
-    /// that nothing else ends the time in which an upgrade can be taken back.
+    /// Checks that features of version `since` may be used. New features are enabled only once the
+    /// first key is registered, so that nothing else ends the period in which a downgrade is
+    /// possible.
     fn check_takes(&self, since: Version) -> Result<(), Problem> {
         if self.since() >= Some(since) {
             return Ok(());
@@ -121,21 +126,23 @@ impl ClusterState {
             .into())
     }
 
-    /// A member has told its key: no version of before can read this state.
+    /// Returns true once a member has registered its key. Earlier versions cannot read such a
+    /// state.
     pub fn has_keys(&self) -> bool {
         !self.revoked.is_empty() || self.members.values().any(|member| member.key.is_some())
     }
 
-    /// The feature level of the cluster: the first version that can read this state.
+    /// Returns the feature level of the cluster, which is the first version that can read this
+    /// state.
     pub fn feature_level(&self) -> String {
         let [major, minor, patch] = self.since().unwrap_or(FIRST);
         format!("{major}.{minor}.{patch}")
     }
 
-    /// Checks that a node of this version can read this state, before it is let in.
+    /// Checks that a joining node runs a version that can read this state.
     ///
     /// # Errors
-    /// It would stop at it.
+    /// Returns an error if the node would stop when it reads the state.
     pub fn check_readable_by(&self, member: &Member) -> Result<(), Problem> {
         let since = self.since().filter(|since| version(&member.version) < *since);
         let Some([major, minor, patch]) = since else { return Ok(()) };
@@ -147,8 +154,9 @@ impl ClusterState {
         ))
     }
 
-    /// The first version that can read this state; `None`: all can. A field that not every version
-    /// knows is written only when it is set, and names its version here.
+    /// Returns the first version that can read this state, or `None` if all versions can. A field
+    /// that some versions do not know must be serialized only when it is set, and must declare its
+    /// version here.
     fn since(&self) -> Option<Version> {
         let phases = (!self.leader_changes.is_empty()).then_some(PHASES);
         let events = [self.events.is_empty(), self.losses.is_empty(), self.member_since.is_empty()];
@@ -207,8 +215,8 @@ mod tests {
         assert_eq!(state.check_since([0, 10, 0]), Ok(()));
     }
 
-    /// Until the last node is upgraded nothing is written that it could not read; from then on none
-    /// of before is let in.
+    /// Nothing that an old node cannot read is written until the last node is upgraded. From then
+    /// on, older versions are not admitted.
     /// Spec: CON-21, SEC-17.
     #[test]
     fn keys_wait_for_the_last_member_and_then_keep_older_versions_out() {
@@ -232,7 +240,7 @@ mod tests {
         assert_eq!((state.check_known(&tells), state.check_takes_keys()), (Ok(()), Ok(())));
     }
 
-    /// Each of these is a field that versions of before do not know.
+    /// Each case sets a field that earlier versions do not know.
     #[test]
     fn a_state_with_anything_new_in_it_keeps_older_versions_out() {
         let member = |version: &str| Member { version: version.into(), ..Member::default() };

@@ -1,28 +1,30 @@
-//! The leader lease, and all that the replicated state holds for its next grant.
+//! Defines the leader lease and the replicated state that determines its next grant.
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
 
-/// The right to accept writes: held by one node, by log entries only.
+/// The right to accept writes. One node holds it, and only Raft log entries change it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lease {
     /// The node that may write.
     pub holder: RaftId,
-    /// Number of the grant, counted from 1.
+    /// Number of the grant, starting at 1.
     pub epoch: u64,
-    /// Time in ms for which a confirmed renewal extends it.
+    /// Time in ms by which a confirmed renewal extends the lease.
     pub ttl_ms: u64,
-    /// To create the cluster: `initialize` is empty and `leader` absent meanwhile. Or to lead it.
+    /// Whether the lease is for creating the cluster or for leading it. During creation,
+    /// `initialize` is empty and `leader` is absent.
     pub purpose: Purpose,
-    /// The lowest ttl in ms that the configuration has asked for since `ttl_ms` was agreed on;
-    /// `None`: none was lower. The holder may have proposed any of them, and its proposal may still
-    /// be on its way.
+    /// The lowest ttl in ms that the configuration has requested since `ttl_ms` was agreed on, or
+    /// `None` if none was lower. The holder may have proposed any of these values, and that
+    /// proposal may still be in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lowest_ms: Option<u64>,
-    /// Number of changes of `ttl_ms`; a change that was proposed for another number is refused.
+    /// Number of changes of `ttl_ms`. A change that was proposed against a different count is
+    /// rejected.
     #[serde(default)]
     pub retimes: u64,
 }
@@ -32,8 +34,8 @@ impl Lease {
         Lease { holder, epoch, ttl_ms, purpose, lowest_ms: None, retimes: 0 }
     }
 
-    /// The ttl that a renewal may carry, in ms: the shorter of what is agreed on and what is about
-    /// to be. What an arbiter respects (`ttl_ms`) is never less.
+    /// Returns the ttl in ms that a renewal may carry: the lower of the agreed ttl and any pending
+    /// ttl. The arbiter always waits for `ttl_ms`, which is never less.
     pub fn counted_ms(&self) -> u64 {
         self.lowest_ms.map_or(self.ttl_ms, |lowest| lowest.min(self.ttl_ms))
     }
@@ -52,36 +54,39 @@ pub enum Purpose {
 pub struct Sync {
     /// Name of the leader that the set belongs to.
     pub leader: String,
-    /// Names of the synchronous standbys, sorted; all but `quorum` of them hold each acknowledged
-    /// commit.
+    /// Names of the synchronous standbys, sorted. Each acknowledged commit is on all but at most
+    /// `quorum` of them.
     pub sync_standby: Vec<String>,
     /// Number of these standbys that may lack a commit; 0 except with `synchronous_mode: quorum`.
     pub quorum: u32,
-    /// The copy that each of them had when it was named: another copy under the same name holds
-    /// nothing for certain. A member that is absent here had no number, or an older version named
-    /// it.
+    /// The copy ID that each member had when it was added. A different copy under the same name is
+    /// not guaranteed to have any commit. A member has no entry if it had no copy ID or was added
+    /// by an older version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, CopyId>,
-    /// The timeline that was reserved for the leader by the grant that put it here, or on which it was, promoted by
-    /// hand; the lowest of several grants in a row. Or the one that it begins after its cluster has followed another one.
-    /// Zero once the leader itself has named its standbys.
+    /// The timeline reserved for the leader by the grant that created this set, or the timeline
+    /// that the leader was on after a manual promotion. After consecutive grants it is the lowest
+    /// of them. After the promotion of a standby cluster, it is the timeline that the leader
+    /// starts. Zero once the leader itself has named its standbys.
     #[serde(default)]
     pub timeline: u32,
-    /// Index of the entry that ended the leader's lease by time, where `quorum` is not 0: a standby counts once it
-    /// has stopped streaming since. 0: that lease is in force, or was given back.
+    /// Index of the entry in which the leader's lease expired, set only if `quorum` is not 0. A
+    /// standby counts toward the quorum once it has stopped streaming after that entry. Zero if the
+    /// lease is still valid or was released.
     #[serde(default, skip_serializing_if = "super::is_zero")]
     pub ended_at: u64,
-    /// The set before that grant: it still counts while that timeline has not begun. `None`: the
-    /// leader itself has named this one.
+    /// The set before the grant, which still applies until `timeline` has started. `None` if the
+    /// leader itself named this set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Box<Sync>>,
 }
 
 impl Sync {
-    /// Grants in a row that came to nothing are remembered up to this number.
+    /// Maximum number of consecutive unused grants that are retained.
     const BEFORE_MAX: usize = 8;
 
-    /// A grant, to another member or to the same one: from that entry on it alone is known to hold everything.
+    /// Returns the set after a grant to `leader`, which may also be the previous leader. From that
+    /// entry on, only `leader` is known to have all commits.
     pub fn granted(self, leader: String, copy: Option<CopyId>, timeline: u32) -> Sync {
         let older = std::iter::successors(Some(&self), |sync| sync.before.as_deref()).count();
         let copies = copy.map(|copy| (leader.clone(), copy)).into_iter().collect();
@@ -90,25 +95,26 @@ impl Sync {
     }
 }
 
-/// Number of one copy of the cluster, drawn when the copy has been made and kept with it: a
-/// member's name stays, its copy may be another. 0: none was drawn (initdb's, or an older
-/// version's).
+/// Identifies one physical copy of the cluster's data. The ID is generated when the copy is
+/// complete and is stored with it, because a member keeps its name when its data is replaced. Zero
+/// means that no ID was generated, as for data created by initdb or by an older version.
 pub type CopyId = u64;
 
 /// The members to which a lease may be granted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Failsafe {
-    /// Their ids, that of the leader among them.
+    /// Raft IDs of the members, including the leader.
     pub members: BTreeSet<RaftId>,
-    /// Their raft addresses: a member that lost its state directory is back there under another id.
+    /// Raft addresses of the members. A member that lost its state directory returns at the same
+    /// address with a new ID.
     pub addrs: BTreeSet<String>,
-    /// Drawn by the leader's daemon at its start: only that daemon relies on the set. What an earlier one
-    /// proposed may still be on its way.
+    /// A value that the leader's daemon generates at startup. Only that daemon run relies on the
+    /// set, because proposals of an earlier run may still be in flight.
     pub named_by: u64,
-    /// Index of the entry that named them.
+    /// Index of the entry that set the members.
     pub version: u64,
-    /// The last leader gave its lease back, and does not write. False while a lease is in force.
+    /// True if the last leader released its lease and is not writing. False while a lease is valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
 }
@@ -117,11 +123,11 @@ pub struct Failsafe {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FailoverRequest {
-    /// The member that must be leading for this to apply; `None` for a failover.
+    /// The member that must be the leader for the request to apply. `None` for a failover.
     pub leader: Option<String>,
-    /// The member that shall lead next; `None`: the best one.
+    /// The requested next leader. `None` selects the best candidate.
     pub candidate: Option<String>,
-    /// Time of execution, ISO 8601 with an offset; `None`: at once.
+    /// Scheduled time in ISO 8601 with an offset. `None` means immediately.
     pub scheduled_at: Option<String>,
 }
 
@@ -129,15 +135,16 @@ pub struct FailoverRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Decision {
-    /// The grant's epoch; for a decision without a winner the epoch that would have come.
+    /// Epoch of the grant. For a decision without a winner, the epoch that the grant would have
+    /// had.
     pub epoch: u64,
-    /// Name of the next leader; `None`: no member is eligible.
+    /// Name of the next leader, or `None` if no member is eligible.
     pub winner: Option<String>,
-    /// The circumstances, one sentence.
+    /// A one-sentence description of the circumstances.
     pub reason: String,
-    /// One per member, in the order of their Raft ids.
+    /// One verdict per member, ordered by Raft ID.
     pub verdicts: Vec<Verdict>,
-    /// Wall clock, ISO 8601, for people.
+    /// Wall-clock time in ISO 8601, for display only.
     pub at: String,
 }
 
@@ -149,8 +156,8 @@ pub struct Verdict {
     pub member: String,
     /// `chosen`, `eligible`, or `refused`.
     pub outcome: String,
-    /// The rule that decided, in words.
+    /// Description of the deciding rule.
     pub rule: String,
-    /// The figures that the rule was applied to, `lag_bytes=0 timeline=3`; may be empty.
+    /// The inputs of the rule, for example `lag_bytes=0 timeline=3`. May be empty.
     pub inputs: String,
 }

@@ -1,4 +1,4 @@
-//! A member as all nodes agree on it.
+//! Defines the replicated description of a member.
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
@@ -19,25 +19,26 @@ pub struct Member {
     pub conn_url: String,
     /// Version of Surus that the member runs.
     pub version: String,
-    /// Tags of its configuration file.
+    /// Tags from the member's configuration file.
     pub tags: Tags,
     /// True for a voter without PostgreSQL, which is never a candidate.
     pub witness: bool,
-    /// True after an orderly stop, in which it gives up its vote; false again when it is back.
+    /// True after a clean shutdown, in which the member gives up its vote. Reset when the member
+    /// returns.
     pub left: bool,
-    /// The key by which the others know it; `None`: a member is, or was, of a version that cannot
-    /// read keys.
+    /// The key that identifies the member to its peers. `None` if some member runs or ran a version
+    /// that cannot read keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<NodeKey>,
 }
 
 impl Member {
-    /// Host and port out of `conn_url`.
+    /// Returns the host and port of `conn_url`.
     pub fn host_port(&self) -> Option<HostPort> {
         HostPort::of_url(&self.conn_url, 5432)
     }
 
-    /// True when the two differ in nothing but their keys and whether they have left.
+    /// Returns true if the two members are equal apart from `key` and `left`.
     pub fn is_described_like(&self, other: &Member) -> bool {
         let Member { name, raft_addr, api_url, conn_url, version, tags, witness, left: _, key: _ } =
             self;
@@ -48,14 +49,14 @@ impl Member {
     }
 }
 
-/// A member that stays although the operator wanted it removed.
+/// A removal request that the arbiter rejected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kept {
-    /// The member that stays.
+    /// The member that was not removed.
     pub id: RaftId,
-    /// Index of the entry that refused the removal.
+    /// Index of the entry that rejected the removal.
     pub index: u64,
-    /// The reason why it stays, one sentence.
+    /// A one-sentence reason for the rejection.
     pub reason: String,
 }

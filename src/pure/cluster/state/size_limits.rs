@@ -1,7 +1,9 @@
-//! Bounds of what operators and members put into the replicated state: a new member gets all of it in one message, a
-//! snapshot of 8 MiB at most. The lists in it are bounded where they grow.
+//! Limits the size of the data that operators and members add to the replicated state. A new member
+//! receives the whole state in one snapshot message of at most 8 MiB. Lists in the state are
+//! limited by the code that appends to them.
 //!
-//! They are checked before a command is proposed, and not when it is applied: an older member would apply it.
+//! The limits are checked before a command is proposed, not when it is applied, because a member
+//! with an older version would still apply it.
 use serde::Serialize;
 use serde_json::Value;
 
@@ -10,17 +12,18 @@ use super::config_patch::merge;
 use super::{ClusterState, MEMBERS_MAX, Member};
 use crate::problem::{Problem, problem};
 
-/// Longest dynamic configuration, in bytes of JSON. A `standby_cluster` in it is in the state twice.
+/// Maximum size of the dynamic configuration, in bytes of JSON. Its `standby_cluster` section is
+/// stored in the state twice.
 const CONFIG_BYTES_MAX: usize = 1 << 20;
 
-/// Longest descriptions of all members together, in bytes of JSON.
+/// Maximum total size of all member descriptions, in bytes of JSON.
 const MEMBERS_BYTES_MAX: usize = 1 << 20;
 
 impl ClusterState {
-    /// Checks that this command leaves the configuration short enough, or makes it shorter.
+    /// Checks that this command keeps the configuration within the size limit, or shrinks it.
     ///
     /// # Errors
-    /// It does not; a sentence for the operator.
+    /// Returns a message for the operator if it does neither.
     pub fn check_size(&self, command: &Command) -> Result<(), Problem> {
         let mut name = "the dynamic configuration";
         let next = match command {
@@ -45,10 +48,10 @@ impl ClusterState {
         ))
     }
 
-    /// Checks that there is room for one more member.
+    /// Checks that one more member fits within the limits.
     ///
     /// # Errors
-    /// There is none; a sentence for the node that asks to join.
+    /// Returns a message for the joining node if it does not.
     pub fn check_room_for(&self, member: &Member) -> Result<(), Problem> {
         if self.members.len() >= MEMBERS_MAX {
             return Err(problem!(
@@ -117,8 +120,9 @@ mod tests {
         assert!(state.check_room_for(&member(MEMBERS_BYTES_MAX / 2)).is_err());
     }
 
-    /// All that grows by itself at its longest, with long texts, beside all that is put in. Absent on purpose: a
-    /// synchronous set of very many members, which the verdict on each member outside of it names in full.
+    /// Every automatically growing list has its maximum length and long texts, and every input has
+    /// its maximum size. One case is deliberately omitted: a very large synchronous set, which the
+    /// verdict of each member outside the set lists in full.
     #[test]
     fn the_fullest_state_fits_into_one_message() {
         let text = |bytes: usize| "x".repeat(bytes);

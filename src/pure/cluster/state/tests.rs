@@ -1,4 +1,4 @@
-//! What follows from the replicated state alone.
+//! Tests values that are derived from the replicated state.
 use serde_json::json;
 
 use super::*;
@@ -10,7 +10,7 @@ fn a_renewal_carries_the_shorter_ttl() {
     assert_eq!([counted(None), counted(Some(2_000)), counted(Some(9_000))], [6_000, 2_000, 6_000]);
 }
 
-/// A chain of grants that came to nothing would grow for ever.
+/// Without a limit, a chain of unused grants would grow indefinitely.
 #[test]
 fn of_many_grants_in_vain_only_the_last_are_remembered() {
     let mut sync = Sync::default();
@@ -52,7 +52,8 @@ fn an_order_that_does_not_count_says_why() {
     assert_eq!([why(None, true, "b"), why(None, false, "a")], [""; 2]);
 }
 
-/// A key is told in its own time, and leaving is asked for; everything else is proposed when it changes.
+/// The key is registered separately, and leaving is requested explicitly. Every other field is
+/// proposed whenever it changes.
 #[test]
 fn a_member_is_described_by_all_but_its_key_and_its_leaving() {
     let member = || Member { name: "a".into(), ..Member::default() };
@@ -68,7 +69,7 @@ fn a_member_is_described_by_all_but_its_key_and_its_leaving() {
     assert!(!alike(Member { witness: true, ..member() }));
 }
 
-/// Members of earlier versions stop at a key that they do not know.
+/// Members that run earlier versions stop at an unknown JSON key.
 #[test]
 fn what_was_never_set_is_not_written_down() {
     let written = |state: &ClusterState| serde_json::to_value(state).expect("plain data");

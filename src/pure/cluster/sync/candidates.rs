@@ -1,4 +1,4 @@
-//! The members that could be synchronous, in the order in which they are preferred.
+//! Lists the members that could be synchronous standbys, in order of preference.
 use std::cmp::Reverse;
 
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
@@ -7,10 +7,10 @@ use crate::cluster::failover::eligibility::is_promotable;
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
 
-/// The members that could be synchronous now, each with the word whether it may lead: running,
-/// streaming, not tagged away, the only server of their name. Members that could be promoted come
-/// first, then the highest `sync_priority`, then current synchronous standbys, then the smallest
-/// lag.
+/// Returns the members that could be synchronous now, each with a flag that is true if it is
+/// promotable. A member qualifies if it is running, is streaming, is not excluded by a tag, and is
+/// the only server with its name. The order is: promotable members first, then highest
+/// `sync_priority`, then current synchronous standbys, then smallest lag.
 pub(super) fn able(
     leader: &str,
     dynamic: &Dynamic,
@@ -32,9 +32,10 @@ pub(super) fn able(
     // The row of a rebooted host can belong to its connection from before the reboot, which
     // confirms nothing. Commits must not start to wait for such a row.
     unsure.retain(|(_, sender)| is_synchronous(sender) || sender.flush_lsn >= sql.flush_lsn);
-    // Its facts may be a second old: one that has just come back is waited for at once where no other is there.
+    // Facts may be a second old, so a standby that has just reconnected is chosen immediately if
+    // there is no other.
     let able = if sure.is_empty() { unsure } else { sure };
-    // One standby alone is compared with the leader itself.
+    // The lag of a single standby is measured against the leader.
     let best = match able.as_slice() {
         [_] => sql.flush_lsn,
         _ => able.iter().map(|(_, sender)| answered(sender)).max().unwrap_or_default(),
@@ -58,22 +59,23 @@ fn is_synchronous(sender: &Walsender) -> bool {
     ["sync", "quorum"].contains(&sender.sync_state.as_str())
 }
 
-/// The leader's stream to this member.
+/// Returns the leader's streaming walsender for this member.
 fn sender_of<'a>(name: &str, sql: &'a SqlFacts) -> Option<&'a Walsender> {
     sql.replication
         .iter()
         .find(|w| w.application_name.eq_ignore_ascii_case(name) && w.state == "streaming")
 }
 
-/// False for a standby that follows the archive, or nothing, by its latest facts: unless it has just come back, the
-/// leader streams under its name to another server, which a clone of its machine is, for example.
+/// Returns false if the standby's latest facts show that it follows the archive or nothing. Unless
+/// it has just reconnected, the leader's stream under its name then goes to another server, such as
+/// a clone of its host.
 pub(super) fn says_it_streams(facts: &Facts) -> bool {
     let streams = |sql: &SqlFacts| sql.replication_state.as_deref() == Some("streaming");
     facts.sql.as_ref().is_none_or(|sql| !sql.in_recovery || streams(sql))
 }
 
-/// True for a standby that is to stream from another one which streams from the leader now, by the
-/// tag `replicatefrom` or over others that have it (QC-2).
+/// Returns true if the standby's `replicatefrom` tag leads, directly or through other members, to a
+/// standby that is currently streaming from the leader (QC-2).
 fn has_an_upstream(facts: &Facts, streaming: &[(&Facts, &Walsender)], members: &[&Facts]) -> bool {
     let mut next = facts.tags.replicatefrom();
     for _ in members {
@@ -118,8 +120,8 @@ mod tests {
         assert_eq!(found("streaming", &member("c")), 0, "nobody knows it");
     }
 
-    /// Commits waited for the one or the other, and the member led without them. Promise P2. Source:
-    /// patroni/patroni#3548, canonical/postgresql-operator#1665.
+    /// Either server could acknowledge a commit, so the member could become the leader without it.
+    /// Promise P2. Source: patroni/patroni#3548, canonical/postgresql-operator#1665.
     #[test]
     fn a_member_with_a_namesake_in_another_cluster_is_not_synchronous() {
         let streams = |name: &str, address: &str, state: &str| Walsender {
@@ -139,7 +141,8 @@ mod tests {
         assert_eq!(able_beside(streams("s/b", "10.1.0.2", "streaming")), 1);
     }
 
-    /// A clone of its machine may have taken its slot, and confirm commits in its place.
+    /// A clone of the member's host may have taken over its slot and be acknowledging commits in
+    /// its place.
     #[test]
     fn a_member_that_says_that_it_does_not_stream_comes_after_all_others() {
         let streams = |name: &str| Walsender {

@@ -1,9 +1,10 @@
-//! The numbers of copies, by which the log knows whose data it counts on.
+//! Tests copy IDs, which identify the data that the replicated synchronous set relies on.
 use super::tests::{LEADER, dynamic, leading, member, published, step_with, with_standbys};
 use super::*;
 use crate::postgres::wal::lsn::Lsn;
 
-/// A row of the leader's holds a name: only the member itself knows whose data runs under it.
+/// The leader's `pg_stat_replication` row contains only a name. Only the member knows which data it
+/// runs on.
 #[test]
 fn data_of_another_cluster_and_a_copy_without_a_number_are_never_counted_on() {
     let foreign = DataDirectory::Present {
@@ -21,7 +22,7 @@ fn data_of_another_cluster_and_a_copy_without_a_number_are_never_counted_on() {
     assert_eq!(found(&Facts { copy: 0, ..good }), None);
 }
 
-/// The leader's row of b may be of the copy before, whose connection is not closed yet.
+/// The leader's row for `b` may belong to a connection of the previous copy that is not closed yet.
 #[test]
 fn a_copy_that_was_made_anew_begins_again() {
     let (on, now) = (SynchronousMode::On, leading("b"));
@@ -34,7 +35,7 @@ fn a_copy_that_was_made_anew_begins_again() {
     assert!(step_with(&with_standbys(&[]), on, &known, &anew).is_some());
 }
 
-/// It is waited for all the same: soon it may have a number.
+/// Commits still wait for the standby, because it may soon have a copy ID.
 #[test]
 fn a_copy_without_a_number_is_waited_for_and_not_counted_on() {
     let b = Facts { copy: 0, ..member("b", SqlFacts::default()) };
@@ -42,7 +43,8 @@ fn a_copy_without_a_number_is_waited_for_and_not_counted_on() {
     assert_eq!(found, Some(SyncStep::Apply(String::from("b"))));
 }
 
-/// It gets its number when it is promoted next: the log would take it for another copy then.
+/// The leader gets a copy ID at its next promotion. A recorded ID of 0 would then look like a
+/// different copy.
 #[test]
 fn a_leader_without_a_number_is_named_without_one() {
     let cluster = ClusterState { sync: None, ..with_standbys(&[]) };

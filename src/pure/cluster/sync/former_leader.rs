@@ -1,22 +1,22 @@
-//! The former leader as the only synchronous standby of the next one, in strict mode.
+//! Makes the former leader the only synchronous standby of the new leader in strict mode.
 //!
-//! After a failover to the last synchronous standby no commit is acknowledged until a standby is
-//! there. The former leader holds everything that was acknowledged before. If the new one has
-//! acknowledged nothing yet, and from now on nothing without the former one, both hold everything:
-//! should the new leader be lost as well, the former one may lead again.
+//! After a failover to the last synchronous standby, no commit is acknowledged until a standby is
+//! available. The former leader has all earlier acknowledged commits. If the new leader has
+//! acknowledged nothing yet and from now on waits for the former leader, both have all commits. The
+//! former leader can then lead again if the new leader fails too.
 //!
-//! Invariant: the log counts on the very copy that led, and only where PostgreSQL was seen to have
-//! acknowledged nothing before it waited for that name, on the only timeline that the new leader has
-//! begun.
+//! Invariant: the set records exactly the copy that led. It does so only if PostgreSQL was observed
+//! to have acknowledged nothing before it waited for that name, and only on the first timeline that
+//! the new leader started.
 use std::collections::BTreeSet;
 
 use super::{Look, SyncStep};
 use crate::cluster::state::CopyId;
 
-/// The next step where no standby is able: commits wait for the former leader, then the log counts
-/// on it. `None`: the leader has named its standbys already, or may have led before, or the former
-/// leader is no member, no synchronous one, or has another copy by now. `setting` writes names as the
-/// mode wants them.
+/// Returns the next step when no standby qualifies: commits first wait for the former leader, which
+/// is then added to the set. Returns `None` if the leader has already named its standbys or may
+/// have led before, or if the former leader is no longer a member, may not be synchronous, or now
+/// has a different copy. `setting` formats the names for the current mode.
 pub(super) fn next_step(
     look: &Look,
     setting: impl Fn(&BTreeSet<String>) -> String,
@@ -28,7 +28,7 @@ pub(super) fn next_step(
         return Some(SyncStep::Apply(setting));
     }
     if !look.sql.names_from_the_start {
-        // The new leader alone holds what it has acknowledged.
+        // Only the new leader has the commits that it has acknowledged.
         return look.publish(&BTreeSet::new(), 0);
     }
     let mut sync = look.set_of(&names, 0);
@@ -38,10 +38,10 @@ pub(super) fn next_step(
 
 fn former_leader(look: &Look) -> Option<(String, CopyId)> {
     let logged = look.logged()?;
-    // It may have lost the lease before it named its standbys, and was granted it again. What it
-    // acknowledged on the timeline of its first grant was not looked at.
+    // The leader may have lost the lease before naming its standbys and then been granted it again.
+    // Commits on the timeline of its first grant were not checked.
     let is_first = look.sql.timeline == logged.timeline;
-    // Of several grants in a row that came to nothing, none says for certain who led last.
+    // After several consecutive unused grants, the last actual leader is uncertain.
     let before = logged.before.as_deref().filter(|set| is_first && set.before.is_none())?;
     let copy = before.copies.get(&before.leader)?;
     let (id, member) = look.cluster.member_named(&before.leader)?;
@@ -61,7 +61,8 @@ mod tests {
     use crate::cluster::sync::{STRICT_PLACEHOLDER, next_step};
     use crate::config::{Dynamic, SynchronousMode};
 
-    /// b led with a as its synchronous standby; now a leads, and no standby is there.
+    /// `b` was the leader with `a` as its synchronous standby. Now `a` is the leader, and no
+    /// standby is connected.
     fn taken_over(b: serde_json::Value) -> ClusterState {
         let copies = [("b".to_owned(), copy_of("b")), (LEADER.to_owned(), copy_of(LEADER))].into();
         let sync_standby = vec![LEADER.to_owned()];
@@ -118,7 +119,7 @@ mod tests {
                 "it acknowledged something"
             );
 
-            // The log counts on it: so it stays, and commits wait.
+            // The former leader is in the set, so it stays there and commits wait.
             let Some(SyncStep::Publish(sync)) = step(&cluster, mode, names, true, &b) else {
                 panic!()
             };
@@ -133,8 +134,8 @@ mod tests {
         }
     }
 
-    /// It was cut off before it had named its standbys: the former leader lacks what it acknowledged
-    /// on timeline 1, and could have led without that. Promise P2.
+    /// The leader was partitioned before it named its standbys. The former leader lacks the commits
+    /// acknowledged on timeline 1, and could otherwise lead without them. Promise P2.
     #[test]
     fn a_leader_that_is_granted_the_lease_again_stays_alone() {
         let mut cluster = taken_over(serde_json::json!({}));

@@ -1,24 +1,26 @@
-//! Quorum commit: a commit waits for any `n` of the synchronous standbys, whichever are the fastest.
+//! Implements quorum commit, in which a commit waits for the fastest `n` of the synchronous
+//! standbys.
 //!
-//! No single standby is then known to hold everything. What the log names instead is a set of which
-//! all but `quorum` members do (Patroni's arithmetic): of any `quorum + 1` of them the furthest holds
-//! everything, and may lead. Every change keeps that true for the commits of before, for those under
-//! the present setting and for those under the next one.
+//! No single standby is then known to have all commits. Instead, the Raft log records a set in
+//! which each commit is on all but `quorum` members, as in Patroni. Among any `quorum + 1` members
+//! of the set, the one furthest ahead has all commits and may lead. Every step preserves this
+//! property for earlier commits, for commits under the current setting, and for commits under the
+//! next setting.
 use std::collections::BTreeSet;
 
 use super::{Look, SyncStep, former_leader, holds_all, waiting, waits_for_nobody};
 use crate::config::SynchronousMode;
 use crate::postgres::guc::sync_standby_names::{self, any_names, first_names};
 
-/// The standbys that commits wait for: any `number` of those that are named.
+/// A parsed `synchronous_standby_names`: commits wait for any `number` of `names`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Waits {
     number: usize,
     names: BTreeSet<String>,
 }
 
-/// The log's word for the commits: every one is held by all of these standbys but `quorum`. Without
-/// names: by the leader alone.
+/// The guarantee recorded in the Raft log: every commit is on all but `quorum` of these standbys.
+/// If `names` is empty, only the leader is guaranteed to have the commits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Promise {
     names: BTreeSet<String>,
@@ -33,14 +35,14 @@ impl Waits {
 }
 
 impl Promise {
-    /// True when it holds for the commits that are acknowledged under this setting, too.
+    /// Returns true if the guarantee also holds for commits acknowledged under this setting.
     fn covers(&self, waits: &Waits) -> bool {
         self.names.is_empty()
             || self.names.union(&waits.names).count() <= waits.number + self.quorum
     }
 
-    /// The same promise in a weaker form, which covers this setting, too. Whoever is added may hold
-    /// nothing.
+    /// Returns a weaker guarantee that also covers this setting. Newly added standbys are assumed
+    /// to have no commits.
     fn weakened(&self, waits: &Waits) -> Promise {
         let names: BTreeSet<String> = self.names.union(&waits.names).cloned().collect();
         let added = names.len() - self.names.len();
@@ -48,31 +50,33 @@ impl Promise {
         Promise { names, quorum }.or_nothing()
     }
 
-    /// The setting under which as many of them confirm as the promise says.
+    /// Returns the setting under which exactly the guaranteed number of standbys acknowledge each
+    /// commit.
     fn waits(&self) -> Waits {
         Waits { number: self.names.len() - self.quorum, names: self.names.clone() }
     }
 
-    /// A promise that none of them has to keep is none.
+    /// Returns the empty guarantee if no standby is required to have a commit.
     fn or_nothing(self) -> Promise {
         if self.quorum < self.names.len() { self } else { Promise::default() }
     }
 }
 
-/// The holder's next step while commits wait for any of several standbys, or the log still says so.
+/// Returns the lease holder's next step in quorum mode, or while the replicated set still has a
+/// quorum.
 pub(super) fn next_step(look: &Look) -> Option<SyncStep> {
     let logged = look.logged();
     let quorum = logged.map_or(0, |sync| sync.quorum as usize);
     let names: BTreeSet<String> =
         logged.into_iter().flat_map(|sync| sync.sync_standby.iter().cloned()).collect();
-    // Another copy under a name holds nothing for certain: it leaves, and the others hold what they
-    // held.
+    // A member with a different copy is not guaranteed to have any commit, so it leaves the set.
+    // The guarantee for the remaining members is unchanged.
     let same: BTreeSet<String> = names.iter().filter(|n| look.is_counted(n)).cloned().collect();
     let known = Promise { names: same, quorum }.or_nothing();
     let now = Waits::of(&look.sql.synchronous_standby_names);
     let mut target = target(look);
-    // Commits wait for a standby that does not exist: none is acknowledged. An empty setting lets them
-    // all through.
+    // While commits wait for a nonexistent standby, none is acknowledged. With an empty setting,
+    // all are acknowledged.
     let shown = &look.sql.synchronous_standby_names;
     let blocks = !shown.is_empty() && waits_for_nobody(shown);
     if logged.is_none() || known.names != names {
@@ -88,16 +92,16 @@ pub(super) fn next_step(look: &Look) -> Option<SyncStep> {
         if same != known.names {
             return publish(look, &Promise { names: same, quorum }.or_nothing());
         }
-        // Commits wait for the last ones to come back.
+        // Commits wait for the last standbys to return.
         target = known.waits();
     }
     let setting = setting(look, &target);
     if !blocks && !known.covers(&now) {
-        // Somebody else has changed the setting.
+        // The setting was changed outside Surus.
         return publish(look, &Promise::default());
     }
     if look.sql.synchronous_standby_names != setting {
-        // Where commits wait for a standby that does not exist none is acknowledged.
+        // No commit is acknowledged while commits wait for a nonexistent standby.
         let covered = known.covers(&target) || target.names.is_empty() && is_strict;
         return match covered {
             true => Some(SyncStep::Apply(setting)),
@@ -107,8 +111,8 @@ pub(super) fn next_step(look: &Look) -> Option<SyncStep> {
     publish(look, &confirmed(look, &target, &setting)?)
 }
 
-/// The promise in its final form, once enough standbys hold everything that was acknowledged before
-/// this setting was in force.
+/// Returns the final guarantee once enough standbys have all commits that were acknowledged before
+/// this setting took effect.
 fn confirmed(look: &Look, target: &Waits, setting: &str) -> Option<Promise> {
     let own = waiting(look.leader, setting, look.members)?;
     let holds = |name: &&String| holds_all(name, look.cluster, look.sql, own, look.members);
@@ -123,8 +127,8 @@ fn confirmed(look: &Look, target: &Waits, setting: &str) -> Option<Promise> {
     (holding.len() >= target.number).then(|| Promise { names: target.names.clone(), quorum })
 }
 
-/// The standbys that are to be waited for. Those that may not lead only where there are too few
-/// others (QC-30, QC-32).
+/// Returns the standbys that commits should wait for. Members that may not lead are included only
+/// if there are too few other standbys (QC-30, QC-32).
 fn target(look: &Look) -> Waits {
     let wanted = look.dynamic.synchronous_node_count.max(1) as usize;
     let able = super::able(look.leader, look.dynamic, look.sql, look.members);

@@ -1,11 +1,11 @@
-//! Steps of the synchronous set where a quorum of its standbys confirms commits.
+//! Tests the steps of the synchronous set in quorum mode.
 use super::tests::{
     LEADER, copy_of, dynamic, leading, member, published, step, step_with, with_standbys,
 };
 use super::*;
 use crate::cluster::facts::sql::Walsender;
 
-/// The setting was emptied by hand: from then on no standby confirms a commit.
+/// After the setting is cleared manually, no standby acknowledges commits.
 /// Spec: QC-35.
 #[test]
 fn with_a_quorum_no_standby_counts_once_no_commit_waits() {
@@ -43,8 +43,8 @@ fn who_may_not_lead_confirms_only_where_there_are_too_few_others() {
     assert_eq!(setting(3), apply("ANY 3 (b,c,d)"));
 }
 
-/// b and c stream to a leader that names `names`, each in this state; those of `since` are known to have been
-/// waited for since then.
+/// Returns the facts of a leader with the setting `names`, from which `b` and `c` stream in
+/// `sync_state`. `since` lists the standbys that commits are known to have waited for.
 fn two_stream(names: &str, sync_state: &str, since: &[&str]) -> SqlFacts {
     let streams = |name: &str| Walsender {
         application_name: name.to_owned(),
@@ -60,7 +60,8 @@ fn two_stream(names: &str, sync_state: &str, since: &[&str]) -> SqlFacts {
     }
 }
 
-/// The next step with these two, where `number` of them are to confirm each commit.
+/// Returns the next step with the standbys `b` and `c`, of which `number` must acknowledge each
+/// commit.
 fn step_of_two(
     cluster: &ClusterState,
     mode: SynchronousMode,
@@ -79,7 +80,7 @@ fn with_quorum(names: &[&str], quorum: u32) -> ClusterState {
     ClusterState { sync, ..known }
 }
 
-/// Each of the two may lack a commit as soon as any one of them is enough. Promise P2.
+/// As soon as one acknowledgment is enough, either standby may lack a commit. Promise P2.
 #[test]
 fn the_log_counts_on_fewer_before_commits_wait_for_fewer() {
     let (mode, sql) = (SynchronousMode::Quorum, two_stream("ANY 2 (b,c)", "quorum", &["b", "c"]));
@@ -88,7 +89,7 @@ fn the_log_counts_on_fewer_before_commits_wait_for_fewer() {
     assert_eq!(step(1), Some(SyncStep::Apply("ANY 1 (b,c)".into())));
 }
 
-/// Any one of two confirms: so each of them alone may lack a commit.
+/// Either of the two standbys can acknowledge a commit, so each one may lack commits.
 #[test]
 fn a_quorum_counts_once_enough_standbys_have_all_from_before() {
     let (mode, any) = (SynchronousMode::Quorum, "ANY 1 (b,c)");
@@ -107,7 +108,8 @@ fn a_quorum_counts_once_enough_standbys_have_all_from_before() {
     );
 }
 
-/// The log says that one of them may lack something: that holds until a single one is waited for.
+/// The set allows one standby to lack commits. This remains true until commits wait for a single
+/// standby.
 #[test]
 fn from_a_quorum_to_a_list_one_setting_follows_the_other() {
     let (on, any) = (SynchronousMode::On, two_stream("ANY 1 (b,c)", "quorum", &["b", "c"]));
@@ -117,7 +119,8 @@ fn from_a_quorum_to_a_list_one_setting_follows_the_other() {
     assert_eq!(step_of_two(&known, on, 1, &now), published(&["b"]));
 }
 
-/// The next step with a quorum while neither of two standbys is there; the log says that one may lack something.
+/// Returns the next step in quorum mode while both standbys are disconnected and the set has a
+/// quorum of 1.
 fn step_without_both(strict: bool) -> Option<SyncStep> {
     let now = two_stream("ANY 1 (b,c)", "quorum", &["b", "c"]);
     let sql = SqlFacts { replication: Vec::new(), ..now };

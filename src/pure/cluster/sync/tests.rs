@@ -1,4 +1,4 @@
-//! Steps of the synchronous set, one at a time.
+//! Tests the individual steps of the synchronous set.
 use std::iter;
 
 use super::*;
@@ -15,7 +15,7 @@ pub(super) fn dynamic(mode: SynchronousMode) -> Dynamic {
     Dynamic { synchronous_mode: mode, ..Dynamic::default() }
 }
 
-/// A leader that names `names`, and to which b streams synchronously.
+/// Returns the facts of a leader with the setting `names`, from which `b` streams synchronously.
 pub(super) fn leading(names: &str) -> SqlFacts {
     let b = Walsender {
         application_name: String::from("b"),
@@ -81,7 +81,8 @@ pub(super) fn published(names: &[&str]) -> Option<SyncStep> {
     Some(SyncStep::Publish(with_standbys(names).sync))
 }
 
-/// Where the next grant would not name it alone either, it would never lead again.
+/// If the next grant did not reduce the set to the leader either, the leader could never lead
+/// again.
 #[test]
 fn a_leaders_standbys_count_until_the_next_grant() {
     let counts = |leader: &str, names: &[&str], revoked: Vec<NodeKey>| {
@@ -102,7 +103,8 @@ fn waits_first_and_counts_on_it_afterwards() {
     assert_eq!(step(&with_standbys(&["b"]), SynchronousMode::On, &now), None);
 }
 
-/// Else the order would wait for ever, or the log would count on a node that is no member.
+/// Otherwise the removal would wait indefinitely, or the set would contain a node that is not a
+/// member.
 /// Spec: CON-6, SEC-16.
 #[test]
 fn a_standby_that_is_to_go_although_it_answers_leaves_the_set() {
@@ -121,7 +123,8 @@ fn a_standby_that_is_to_go_although_it_answers_leaves_the_set() {
     }
 }
 
-/// Its facts hold since when commits wait. Those of before know nothing of b. Promise P2.
+/// The leader's facts contain the LSN from which commits wait. Earlier facts do not cover `b`.
+/// Promise P2.
 #[test]
 fn no_standby_is_counted_on_before_the_leaders_facts_say_that_it_waits() {
     let (now, b) = (leading("b"), member("b", SqlFacts::default()));
@@ -158,8 +161,9 @@ fn a_standby_is_counted_on_by_its_own_word_too() {
     assert_eq!(found, None, "its build is not over");
 }
 
-/// Its facts may be a second old when it comes back, and no commit may pass it by meanwhile. Or a clone of its machine
-/// has taken its slot, and confirms commits alone: the member had followed the archive, and led without the last ones.
+/// The standby's facts may be a second old when it reconnects, and no commit may bypass it in the
+/// meantime. Alternatively, a clone of its host has taken over its slot and acknowledges commits
+/// while the member follows the archive. The member could then lead without the latest commits.
 /// Promise P2.
 #[test]
 fn who_streams_by_the_leaders_word_alone_is_waited_for_and_not_counted_on() {
@@ -180,7 +184,8 @@ fn who_streams_by_the_leaders_word_alone_is_waited_for_and_not_counted_on() {
     }
 }
 
-/// To have flushed just what was written when commits began to wait for it is enough, and a byte less is not.
+/// The standby must have flushed exactly up to the LSN at which commits began to wait for it. One
+/// byte less is not enough.
 #[test]
 fn a_standby_is_counted_on_from_the_last_byte_on() {
     let is_counted_on = |flushed| {
@@ -244,8 +249,8 @@ fn in_strict_mode_the_last_standby_is_waited_for_while_it_is_away() {
     assert_eq!(found(&with_standbys(&[]), true, &b), apply);
 }
 
-/// Its machine was cloned while it was away, and the clone confirms commits in its place: it would lead without them.
-/// Promise P2.
+/// The standby's host was cloned while it was disconnected, and the clone acknowledges commits in
+/// its place. The standby could lead without these commits. Promise P2.
 #[test]
 fn in_strict_mode_a_standby_with_a_double_is_counted_on_no_longer() {
     for (mode, names) in [(SynchronousMode::On, "b"), (SynchronousMode::Quorum, "ANY 1 (b)")] {
@@ -276,7 +281,7 @@ fn switched_off_the_log_goes_first_and_the_operators_names_stay() {
     assert_eq!(step(&ClusterState::default(), off, &leading("theirs")), None);
 }
 
-/// The log lets a standby go first, the leader's setting afterwards.
+/// A standby is removed from the replicated set first, and from the leader's setting afterwards.
 /// Spec: QC-6.
 #[test]
 fn commits_wait_until_neither_log_nor_leader_names_a_standby() {
@@ -312,8 +317,9 @@ fn commits_wait_in_vain_only_for_standbys_that_are_not_there() {
     assert_eq!(waits(STRICT_PLACEHOLDER), (true, true));
 }
 
-/// After failsafe mode it may be granted the lease again while it writes, and begins no timeline: once it is back in
-/// recovery it would pass for one that never led, and b could lead without what it acknowledged alone. Promise P2.
+/// After failsafe mode, the leader may be granted the lease again while it is writing, and starts
+/// no new timeline. Back in recovery, it would appear never to have led, and `b` could lead without
+/// the commits that only the leader has. Promise P2.
 #[test]
 fn a_leader_that_leads_on_where_it_was_is_named_before_it_waits_for_fewer() {
     let own = with_standbys(&["b"]).sync.expect("there is one");

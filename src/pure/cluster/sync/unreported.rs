@@ -1,15 +1,17 @@
-//! Synchronous standbys that the leader's daemon has not heard of yet.
+//! Substitutes facts for synchronous standbys that have not yet reported to the leader's daemon.
 //!
-//! A daemon that has just come back hears the members one after the other, and may lead before it has heard all.
-//! PostgreSQL has waited for its standbys all the while: what the log says of one holds until that one says otherwise.
-//! If a standby stays silent for `ttl`, the situation replaces this substitute with an expired
+//! A daemon that has just restarted receives the members' reports one by one, and may act as the
+//! leader before it has all of them. PostgreSQL has been waiting for its standbys throughout, so
+//! the replicated state about a standby remains valid until that standby reports otherwise. If a
+//! standby does not report for `ttl`, the situation replaces this substitute with an expired
 //! report.
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::state::{ClusterState, Sync};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// The standbys of this leader that the log counts on and that are not among those `heard`, as the log knows them.
+/// Returns substitute facts, built from the replicated state, for this leader's synchronous
+/// standbys that are missing from `reported`.
 pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) -> Vec<Facts> {
     let Some(sync) = cluster.sync.as_ref().filter(|sync| sync.leader == leader) else {
         return Vec::new();
@@ -19,7 +21,8 @@ pub(crate) fn unheard(leader: &str, cluster: &ClusterState, heard: &[&Facts]) ->
     silent.filter_map(|name| as_logged(name, sync, cluster)).collect()
 }
 
-/// `None`: it is no member any more.
+/// Builds a standby's facts from the replicated state. Returns `None` if the standby is no longer a
+/// member.
 fn as_logged(name: &str, sync: &Sync, cluster: &ClusterState) -> Option<Facts> {
     let (raft_id, member) = cluster.member_named(name)?;
     let data = DataDirectory::Present {
@@ -53,8 +56,8 @@ mod tests {
     };
     use crate::config::{Dynamic, SynchronousMode};
 
-    /// Until it was heard commits waited for another one, or for none, and the log counted on none: had the leader died
-    /// then, no member could have led.
+    /// Otherwise, until the standby reported, commits would wait for another standby or for none,
+    /// and the set would be empty. If the leader failed then, no member could lead.
     #[test]
     fn a_standby_that_is_not_heard_yet_stays_synchronous() {
         let b = Member { name: "b".into(), ..Member::default() };

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Found by a clustered test: a standby with a dead leader's tail was handed the lease.
+/// Otherwise a standby with the abandoned WAL of a failed leader could be handed the lease.
 #[test]
 fn a_position_on_another_timeline_is_nothing_received() {
     let at = |timeline, lsn| SqlFacts {
@@ -14,7 +14,7 @@ fn a_position_on_another_timeline_is_nothing_received() {
     assert!(!at(1, 5000).has_received(2, Lsn(900)));
 }
 
-/// Commits that it has confirmed to a lost leader may lie there. Promise P2.
+/// That WAL may contain commits that the standby acknowledged to a failed leader. Promise P2.
 #[test]
 fn what_a_standby_held_at_its_start_counts_until_it_streams() {
     let counted = |in_recovery, received, replayed| {
@@ -29,7 +29,7 @@ fn what_a_standby_held_at_its_start_counts_until_it_streams() {
     assert_eq!(counted(false, 0, 0), (0, 0), "it writes");
 }
 
-/// A standby that still streams what a former leader had written has diverged all the same.
+/// A standby that is still streaming a former leader's WAL has nevertheless diverged.
 #[test]
 fn who_streams_another_timeline_may_have_diverged() {
     let streams = |timeline, state: Option<&str>, in_recovery| {
@@ -42,8 +42,8 @@ fn who_streams_another_timeline_may_have_diverged() {
     assert!(!streams(3, Some("streaming"), false), "it was promoted since");
 }
 
-/// PostgreSQL does not say since when commits wait: another server, or another setting, has
-/// begun anew.
+/// PostgreSQL does not report since when commits have been waiting. A server restart or a changed
+/// setting resets the value.
 #[test]
 fn what_commits_wait_for_is_remembered_of_the_same_server_and_setting() {
     let sql = |names: &str, started: &str, in_recovery| SqlFacts {

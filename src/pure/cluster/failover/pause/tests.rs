@@ -1,4 +1,4 @@
-//! What the log refuses while the cluster is paused, and how a pause ends.
+//! Tests the commands that are rejected during a pause, and the ways in which a pause ends.
 use serde_json::json;
 
 use super::*;
@@ -65,8 +65,8 @@ fn release(hand_over_to: Option<&str>) -> Command {
     }
 }
 
-/// Promise P1: an end that was judged before the pause may lie in the log for long, and the holder's guard has had no
-/// deadline since.
+/// Promise P1: an expiry that was decided before the pause may be committed much later, and the
+/// holder's guard has had no deadline in the meantime.
 /// Spec: PA-30, PA-51, PA-53.
 #[test]
 fn no_lease_ends_by_time_until_the_holders_guard_has_a_deadline() {
@@ -99,7 +99,7 @@ fn a_pause_that_begins_again_is_another_one() {
     assert!(is_refused(&state, Command::EndPause { epoch: 4, resumed: 12 }), "it came too late");
 }
 
-/// As `edit-config` does it.
+/// `edit-config` replaces the whole configuration.
 #[test]
 fn a_configuration_that_is_replaced_whole_pauses_and_resumes() {
     let mut state = led();
@@ -112,7 +112,7 @@ fn a_configuration_that_is_replaced_whole_pauses_and_resumes() {
     assert_eq!(state.resume_waits_for(), Some("n1"));
 }
 
-/// The order is carried out once the next leader has begun its timeline.
+/// The request is complete once the new leader has started its timeline.
 #[test]
 fn one_order_in_a_pause_leads_to_one_promotion() {
     let mut state = led();
@@ -138,7 +138,8 @@ fn one_order_in_a_pause_leads_to_one_promotion() {
     assert!(is_refused(&state, grant(&state, 1)), "nobody ordered that");
 }
 
-/// The order is not carried out yet: else a cluster that is paused anew has no leader until its end.
+/// The request is not complete yet. If it were dropped, a cluster that is paused again would have
+/// no leader until that pause ends.
 #[test]
 fn an_order_to_hand_over_outlives_the_end_of_its_pause() {
     let mut state = led();
@@ -188,7 +189,8 @@ fn the_operator_answers_for_a_leader_that_nobody_hears() {
     assert!(!is_refused(&state, over(Some(12))), "its lease ends by time again");
 }
 
-/// Its lease is over, and it may go on by `failsafe_mode`: no other member is granted one before the operator's word.
+/// The leader's lease has ended, but the leader may still be writing under `failsafe_mode`. No
+/// other member is granted a lease until the operator declares it down.
 #[test]
 fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
     let failsafe = Some(Failsafe { members: [1].into(), ..Failsafe::default() });
@@ -203,7 +205,7 @@ fn the_operator_answers_for_a_leader_that_may_go_on_by_failsafe_mode() {
     assert!(!is_refused(&state, grant(&state, 2)) && is_refused(&state, down(4)), "it was said");
 }
 
-/// A leader that is up after all renews its lease, and hands over: the lease ends by time only.
+/// The lease ends only by expiry, so a leader that is in fact running renews it and hands over.
 /// Spec: PA-40.
 #[test]
 fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
@@ -245,8 +247,8 @@ fn in_a_pause_the_named_one_replaces_a_leader_that_is_down() {
     assert!(!resumed.is_paused() && resumed.order_in_force().is_some());
 }
 
-/// A pause may end, perhaps without a leader, before a poll shows what a person has just promoted: a standby again, it
-/// would follow with its own commits.
+/// A pause may end, possibly without a leader, before a poll detects a manual promotion. If that
+/// server became a standby again, it would follow the leader while having commits of its own.
 #[test]
 fn what_is_written_without_a_lease_counts_after_the_pause_too() {
     let mut state = led();
@@ -265,7 +267,8 @@ fn what_is_written_without_a_lease_counts_after_the_pause_too() {
     assert_eq!(beside(&state, 2, false, 3), Some(3), "no member leads");
 }
 
-/// Else a new copy would replace the rewind of one that was promoted by hand, and has led since.
+/// Otherwise a member that was promoted manually and has led since would be rebuilt instead of
+/// rewound.
 #[test]
 fn a_member_has_led_where_the_log_says_that_it_began() {
     let mut state = led();
@@ -291,7 +294,8 @@ fn a_member_has_led_where_the_log_says_that_it_began() {
     assert!(is_remembered, "the cluster was created or adopted there");
 }
 
-/// What the order allowed would count without it: any member would be promoted, and no order asks for that.
+/// If the permission to grant outlived the request, any member could be promoted although no
+/// operator asked for it.
 #[test]
 fn an_order_that_is_taken_back_in_a_pause_leads_to_no_grant() {
     let mut state = led();

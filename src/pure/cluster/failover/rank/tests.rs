@@ -66,7 +66,8 @@ fn who_is_not_chosen_is_told_why_in_patronis_words() {
     assert_eq!(rule(2_000_000, 2), "may lead as well as a, whose name comes first");
 }
 
-/// Between equals their consumers decide, before the operator's priorities.
+/// At equal WAL positions, the number of ready logical slots takes precedence over the failover
+/// priority.
 /// Spec: SL-47.
 #[test]
 fn who_can_serve_more_logical_consumers_leads() {
@@ -84,8 +85,8 @@ fn who_can_serve_more_logical_consumers_leads() {
     assert_eq!(winner(1_999_999, 1), Some(1), "never at the price of a commit");
 }
 
-/// After a planned switchover the old leader and its successor hold the same. The successor could not be promoted, and
-/// was chosen again and again by its name. Promise P7.
+/// After a planned switchover, the old leader and its successor have the same WAL. A successor that
+/// cannot be promoted must not keep winning the tie by its name. Promise P7.
 #[test]
 fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
@@ -104,7 +105,7 @@ fn who_could_not_be_promoted_goes_last_until_a_leader_begins() {
     assert_eq!(winner([4, 0], Some("a")), Some(0), "the operator named it");
 }
 
-/// The operator reads there why commits were lost.
+/// The verdict explains to the operator why commits were lost.
 #[test]
 fn a_verdict_tells_of_a_failed_promotion() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
@@ -122,8 +123,9 @@ fn a_verdict_tells_of_a_failed_promotion() {
     assert_eq!(rules(4), [failed, "another is further ahead, and its last promotion failed"]);
 }
 
-/// One has received all and replays late, the other has all out of an archive. A byte decides, and
-/// where none does the first name, for the leader that hands over as for the arbiter.
+/// One standby has received all WAL but delays replay, and the other has restored all WAL from an
+/// archive. A single byte decides, and the first name wins a tie. The leader that hands over and
+/// the arbiter must choose the same member.
 #[test]
 fn of_equal_positions_all_choose_the_first_name() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
@@ -151,7 +153,7 @@ fn of_equal_positions_all_choose_the_first_name() {
     assert_eq!(chosen(("b", 2_000_000), ("a", 1_999_999)), "b");
 }
 
-/// The name stays; what lies under it today never confirmed anything.
+/// The member keeps its name, but its new data directory has never acknowledged a commit.
 #[test]
 fn another_copy_under_a_synchronous_name_may_not_lead() {
     let sync = Sync {
@@ -173,8 +175,8 @@ fn another_copy_under_a_synchronous_name_may_not_lead() {
     assert!(!leads("a", 4) && !leads("b", 3) && !leads("b", 0) && !leads("c", 7));
 }
 
-/// An operator named b, which lags; it got the lease and never promoted. Whatever b could have
-/// acknowledged counts as soon as it may have.
+/// The operator named `b`, which lags. It was granted the lease but was never promoted. As soon as
+/// `b` may have acknowledged commits, those commits must be preserved.
 /// Spec: QC-14, QC-54, QC-37.
 #[test]
 fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
@@ -199,7 +201,7 @@ fn the_synchronous_set_before_a_grant_that_was_not_used_holds() {
     assert_eq!((winner(copy(8, 3)), winner(None)), (None, None), "that is not known");
 }
 
-/// The last leader was known to write on 4, which no record has yet.
+/// The last leader reported writing on timeline 4, which is not recorded yet.
 #[test]
 fn where_the_last_leader_began_is_known_by_its_own_word() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
@@ -213,8 +215,8 @@ fn where_the_last_leader_began_is_known_by_its_own_word() {
     assert_eq!(rank(&election, &[candidate()]).0, None, "its tail is no progress");
 }
 
-/// A switchover for 2030, and the leader dies today: its candidate may lag no more than any
-/// other. The verdict has the reason why the order did not count.
+/// A switchover is scheduled for 2030, and the leader fails today. The lag limit applies to the
+/// scheduled candidate as to any other. The verdict explains why the request did not apply.
 /// Spec: SD-6, SW-5, HA-2.
 #[test]
 fn an_order_that_waits_waives_no_limit() {
@@ -245,8 +247,8 @@ fn an_order_that_waits_waives_no_limit() {
     assert_eq!(rules, ["was named by the operator", "may lead, but b was named by the operator"]);
 }
 
-/// An old leader wrote on without contact to the others; the next one began timeline 3 before
-/// that, and is gone now.
+/// A partitioned former leader continued to write. Its successor had already started timeline 3 and
+/// is now down.
 #[test]
 fn a_tail_that_was_left_behind_does_not_count() {
     let mut cluster = ClusterState::default();
@@ -257,7 +259,8 @@ fn a_tail_that_was_left_behind_does_not_count() {
     let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate]);
     assert_eq!(winner, None, "{verdicts:?}");
     assert!(verdicts[0].inputs.contains("lag_bytes=1500000"), "{verdicts:?}");
-    // A leader that failed had set 3 aside: 4 began on 2 all the same.
+    // Timeline 3 was reserved for a leader that failed, so timeline 4 branches directly off
+    // timeline 2.
     let mut skipped = ClusterState::default();
     skipped.timelines.note(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };

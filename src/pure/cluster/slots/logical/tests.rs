@@ -33,7 +33,8 @@ fn a_copy_moves_with_the_leaders_slot_as_far_as_replay() {
     assert_eq!(next(&slot(2, 1), &physical()), None, "there is nothing to follow");
 }
 
-/// What the leader deleted before it kept rows for us is gone for our copy.
+/// Rows that the leader removed before it began to retain rows for this replica are unavailable to
+/// the copy.
 /// Spec: SL-24.
 #[test]
 fn a_copy_is_ready_once_it_has_passed_what_may_be_gone() {
@@ -77,7 +78,8 @@ fn no_consumer_goes_on_with_a_copy_that_is_not_ready() {
     assert!(!known.knows("cdc"));
 }
 
-/// Many consumers make their slot themselves as soon as it is gone. It was dropped once more, when they were away.
+/// Many consumers recreate their slot as soon as it is dropped. The new slot must not be dropped
+/// again while they are disconnected.
 #[test]
 fn a_slot_that_is_made_right_after_the_drop_stays() {
     let mut known = Known::default();
@@ -94,7 +96,8 @@ fn a_slot_that_is_made_right_after_the_drop_stays() {
     assert!(known.is_ready("cdc") && without.is_lost("cdc"));
 }
 
-/// Its host was away for longer than the ttl, and no other member could lead: the consumer had to begin anew.
+/// The leader's host was down for longer than the ttl, and no other member could lead. The consumer
+/// must not have to start over.
 #[test]
 fn a_leader_that_leads_again_keeps_its_slots() {
     let leads = |timeline: u32, from: u32| {
