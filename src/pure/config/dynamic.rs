@@ -1,6 +1,7 @@
-//! The dynamic configuration: from the operator's text to the settings of the cluster.
+//! Parses the dynamic configuration into the cluster-wide settings.
 //!
-//! The text is never changed; a bad value falls back to its default with one sentence.
+//! The stored text is never modified. An invalid value falls back to its default and causes a
+//! warning.
 pub(crate) mod command_settings;
 pub mod effective;
 pub mod ignore_slots;
@@ -65,14 +66,15 @@ const STANDBY_KEYS: &[&str] = &[
     "recovery_min_apply_delay",
 ];
 
-/// A year: sums of times must not overflow, however large the written numbers are.
+/// One year. The limit prevents sums of durations from overflowing, however large the configured
+/// numbers are.
 const SECONDS_MAX: i64 = 31_536_000;
 
 impl Dynamic {
-    /// Every key that may stand at the top; aliases of older Patronis included.
+    /// All valid top-level keys, including the aliases of older Patroni versions.
     pub const KEYS: &'static [&'static str] = KEYS;
 
-    /// The configuration `value` with defaults and limits applied; absent means all defaults.
+    /// Parses `value` and applies defaults and limits. `None` yields all defaults.
     pub fn from_value(value: Option<&Value>) -> Dynamic {
         let source: Arc<str> = Arc::from("dynamic configuration");
         let tree = Node::from_value(value.unwrap_or(&Value::Null), &source);
@@ -82,7 +84,8 @@ impl Dynamic {
     }
 }
 
-/// Reads the dynamic configuration that stands at `path` of a file, with its faults and warnings.
+/// Parses the dynamic configuration found at `path` in a file, and returns it with its validation
+/// errors and warnings.
 pub(super) fn from_node(node: &Node, path: &str) -> (Dynamic, Vec<Fault>) {
     let report = Report::default();
     let top = Section::at(node, path, &report);
@@ -148,8 +151,8 @@ fn read(top: &Section) -> Dynamic {
     }
 }
 
-/// The first of `keys` that is set, in milliseconds; too small or large a number counts as
-/// the bound.
+/// Returns the value of the first of `keys` that is set, in milliseconds. A number that is out of
+/// range is clamped.
 fn seconds(top: &Section, keys: &[&str], min: i64, default: i64) -> u64 {
     let key = keys.iter().find(|key| top.get(key).is_some()).copied();
     let given = key.and_then(|key| top.integer(key, Some("s"), i64::MIN));
@@ -199,7 +202,7 @@ fn synchronous_mode(top: &Section) -> SynchronousMode {
     })
 }
 
-/// A standby cluster needs somewhere to get WAL from: a host, a port or a restore_command.
+/// Parses `standby_cluster`, which needs a source of WAL: a host, a port or a restore_command.
 fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
     let section = top.child("standby_cluster");
     name_unknown(&section, STANDBY_KEYS);
@@ -233,8 +236,8 @@ fn port(section: &Section) -> Option<u16> {
     port.ok()
 }
 
-/// A leader must be able to fail once and still be in time: the loop and one retry fit into the
-/// ttl. If they do not, the loop gives way first, as in Patroni.
+/// Ensures that `loop_wait` plus one retry fits into the ttl, so that a leader can fail once and
+/// still be in time. If it does not fit, `loop_wait` is reduced first, as in Patroni.
 fn adjust(top: &Section, dynamic: &mut Dynamic) {
     let (ttl, retry) = (dynamic.ttl_ms, dynamic.retry_timeout_ms);
     if dynamic.loop_wait_ms.saturating_add(retry) <= ttl {
@@ -258,7 +261,7 @@ fn adjust(top: &Section, dynamic: &mut Dynamic) {
     );
 }
 
-/// Warns of each key of a section that is not `known`.
+/// Warns about each key of a section that is not in `known`.
 fn name_unknown(section: &Section, known: &[&str]) {
     for (key, _) in section.entries().iter().filter(|(key, _)| !known.contains(&key.as_str())) {
         section.warn(key, unknown_keys::sentence(key, known.iter().copied()));

@@ -1,5 +1,5 @@
-//! The logins that Surus cannot do without, held against the rules that it is to write into
-//! pg_hba.conf: rules that shut it out are told before they are in force.
+//! Checks the logins that Surus requires against the rules that it is about to write to
+//! pg_hba.conf, so that rules that would lock it out are reported before they take effect.
 use std::fmt;
 
 use super::parse::reader::Section;
@@ -8,14 +8,14 @@ use super::{Dynamic, PgUser, PostgresSettings, Postgresql, effective, is_loopbac
 use crate::postgres::hba::login::{Login, Way, refusal};
 use crate::postgres::hba::unreadable;
 
-/// Rules that refuse one of these logins, whatever its password.
+/// A list of rules that rejects a required login regardless of its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShutOut {
     /// The key of `postgresql` that holds the rules.
     pub key: &'static str,
-    /// The login and the reason, for a sentence that begins with the key.
+    /// The login and the reason, worded to follow the key in a message.
     pub what: String,
-    /// The rule that would let it in.
+    /// The rule that would allow the login.
     pub rule: String,
 }
 
@@ -25,8 +25,9 @@ impl fmt::Display for ShutOut {
     }
 }
 
-/// Address at which this host reaches its own PostgreSQL: the loopback one where that is among those
-/// it listens on, as pg_hba.conf often admits the superuser from there alone.
+/// Returns the address at which this host connects to its local PostgreSQL. A loopback address is
+/// preferred if PostgreSQL listens on one, because pg_hba.conf often admits the superuser only from
+/// there.
 pub fn local_host(config: &Postgresql) -> String {
     let own = |address: &str| match address {
         "*" | "0.0.0.0" => Some(String::from("127.0.0.1")),
@@ -38,7 +39,7 @@ pub fn local_host(config: &Postgresql) -> String {
     all().find_map(own).unwrap_or_else(other)
 }
 
-/// The rules that keep Surus out of this node's own server, in any of its roles.
+/// Returns the rule lists that lock Surus out of the local server in any role.
 pub fn shut_out_here(own: &Postgresql, settings: &PostgresSettings) -> Vec<ShutOut> {
     let sockets = settings.parameter("unix_socket_directories").and_then(|dirs| dirs.as_str());
     let by_socket = own.use_unix_socket && sockets != Some("");
@@ -48,8 +49,8 @@ pub fn shut_out_here(own: &Postgresql, settings: &PostgresSettings) -> Vec<ShutO
     all.filter_map(|rules| judged(rules, "Surus", &own.superuser, &login)).collect()
 }
 
-/// The rules that keep the standbys of other nodes, and pg_rewind where it is used, away from this
-/// node while it leads. They come by this way.
+/// Returns the rule lists that lock out the standbys of other nodes, and pg_rewind if it is used,
+/// while this node is the leader. `way` is how they connect.
 pub fn shut_out_others(own: &Postgresql, settings: &PostgresSettings, way: Way) -> Vec<ShutOut> {
     let leads = |key: &str| ["pg_hba_primary", "pg_hba"].contains(&key);
     let Some(rules) = written(settings).into_iter().find(|(key, _)| leads(key)) else {
@@ -64,8 +65,8 @@ pub fn shut_out_others(own: &Postgresql, settings: &PostgresSettings, way: Way) 
     standbys.into_iter().chain(rewinds.then(rewind).flatten()).collect()
 }
 
-/// Warns of rules in a node's file that shut Surus out, or that no PostgreSQL can read. Those of `bootstrap.dcs`
-/// count where the node has none of its own.
+/// Warns about rules in a node's file that lock Surus out or that PostgreSQL cannot parse. The
+/// rules in `bootstrap.dcs` are checked if the node defines none.
 pub(super) fn warn(top: &Section, own: &Postgresql) {
     let first = top.get("bootstrap").and_then(|section| section.get("dcs")).map(|dcs| dcs.value());
     let settings = effective(own, &Dynamic::from_value(first.as_ref()));
@@ -91,7 +92,8 @@ pub(super) fn warn(top: &Section, own: &Postgresql) {
     }
 }
 
-/// The lists of rules that are given, that of a primary first; none where the file is not ours.
+/// Returns the configured rule lists, starting with the primary's. Returns none if `hba_file` names
+/// a file that Surus does not write.
 fn written(settings: &PostgresSettings) -> Vec<(&'static str, &[String])> {
     if settings.parameter("hba_file").is_some() {
         return Vec::new();
@@ -126,7 +128,7 @@ fn judged(
     })
 }
 
-/// An empty name is libpq's default here.
+/// Returns the database that Surus connects to. An empty name selects the default.
 fn database(own: &Postgresql) -> &str {
     if own.database.is_empty() { "postgres" } else { &own.database }
 }

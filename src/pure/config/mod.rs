@@ -1,6 +1,7 @@
-//! The configuration as values: what a Patroni-shaped file means to Surus.
+//! Defines the typed configuration that Surus reads from a Patroni-style file.
 //!
-//! Loading (YAML, environment, faults with their lines) is in `load`; this file is only the shape.
+//! This module contains only the types. `load` parses the YAML, applies the environment and reports
+//! validation errors with their line numbers.
 use std::fmt;
 use std::path::PathBuf;
 
@@ -44,7 +45,8 @@ pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
 pub use value::shell_words::split as command_words;
 
-/// libpq keywords that a user of `postgresql.authentication` may carry, besides name and password.
+/// libpq keywords that an account in `postgresql.authentication` may specify, in addition to its
+/// name and password.
 pub const LIBPQ_KEYWORDS: [&str; 10] = [
     "sslmode",
     "sslkey",
@@ -58,14 +60,14 @@ pub const LIBPQ_KEYWORDS: [&str; 10] = [
     "sslnegotiation",
 ];
 
-/// One node's own file, environment applied. Secrets cannot be printed.
+/// A node's local configuration, with environment overrides applied. Secrets cannot be printed.
 #[derive(Clone, Debug, Serialize)]
 pub struct Config {
-    /// The file it came from, for messages.
+    /// Path of the configuration file, for messages.
     pub path: PathBuf,
     /// Name of the cluster.
     pub scope: String,
-    /// Patroni's prefix of its keys; here it only separates clusters of the same scope.
+    /// Patroni's DCS key prefix. In Surus it only distinguishes clusters with the same scope.
     pub namespace: String,
     /// Name of this node, unique in the cluster.
     pub name: String,
@@ -77,35 +79,36 @@ pub struct Config {
     pub ctl: Ctl,
     /// Section `raft`.
     pub raft: Raft,
-    /// Section `bootstrap`; `None`: this node never creates a cluster.
+    /// Section `bootstrap`. A node without it never creates a cluster.
     pub bootstrap: Option<Bootstrap>,
-    /// Section `postgresql`; `None`: a witness.
+    /// Section `postgresql`. A node without it is a witness.
     pub postgresql: Option<Postgresql>,
     /// Section `tags`.
     pub tags: Tags,
     /// Section `watchdog`.
     pub watchdog: Watchdog,
-    /// `security.remote_commands` is `refuse`: the dynamic configuration runs and loads nothing on this
-    /// node.
+    /// True if `security.remote_commands` is `refuse`, so that the dynamic configuration cannot run
+    /// commands or load libraries on this node.
     pub refuses_commands: bool,
-    /// Things worth a warning (unknown keys, sections of other stores), one sentence each.
+    /// Warning messages, for example about unknown keys or the sections of other DCS types.
     pub warnings: Vec<String>,
 }
 
 impl Config {
-    /// `NAMESPACE/SCOPE`: nodes of different ones refuse each other.
+    /// Returns `NAMESPACE/SCOPE`. Nodes with different values reject each other's connections.
     pub fn whole_scope(&self) -> String {
         format!("{}/{}", self.namespace.trim_matches('/'), self.scope)
     }
 
-    /// Beginning of the URI by which a certificate names a node of this cluster; the node's name follows.
+    /// Returns the prefix of the URI that identifies a node of this cluster in a certificate. The
+    /// node's name follows the prefix.
     pub fn uri_prefix(&self) -> String {
         let scope = self.whole_scope();
         format!("surus:{}/", scope.strip_prefix("service/").unwrap_or(&scope))
     }
 }
 
-/// Text that never reaches a log, an argv or a dump.
+/// A string that must never appear in a log, a command line or a dump.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(pub String);
@@ -122,67 +125,71 @@ impl Serialize for Secret {
     }
 }
 
-/// Section `log`: the daemon's own lines.
+/// Section `log`: the daemon's log output.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Log {
-    /// The least severe level that is written: DEBUG, INFO, WARNING, ERROR or CRITICAL.
+    /// The lowest severity that is logged: DEBUG, INFO, WARNING, ERROR or CRITICAL.
     pub level: String,
     /// `plain` or `json`.
     pub kind: String,
-    /// Directory of `surus.log`; `None`: standard error.
+    /// Directory of `surus.log`. `None` logs to standard error.
     pub dir: Option<PathBuf>,
-    /// Size in bytes at which the file becomes `surus.log.1` and a new one begins.
+    /// Size in bytes at which the file is rotated to `surus.log.1`.
     pub file_size_bytes: usize,
-    /// Number of old files that are kept; 0: none.
+    /// Number of rotated files to keep. May be 0.
     pub file_num: usize,
-    /// Permission bits of new files; `None`: by the umask.
+    /// Permission bits of new files. `None` uses the umask.
     pub mode: Option<u32>,
-    /// Template of a line, where `kind` is `plain`.
+    /// Line template, used if `kind` is `plain`.
     pub format: LogFormat,
-    /// Keys of a line and what they show, where `kind` is `json`.
+    /// JSON keys and the fields that they contain, used if `kind` is `json`.
     pub json: Vec<(String, LogField)>,
-    /// Further keys of each such line, with their values.
+    /// Constant keys and values added to each JSON line.
     pub static_fields: Map<String, Value>,
-    /// Notation of the time, as strftime(3) has it; `None`: `2026-01-31 07:05:00,123`.
+    /// Time format in strftime(3) notation. The default looks like `2026-01-31 07:05:00,123`.
     pub dateformat: Option<String>,
 }
 
-/// Section `restapi`: Patroni's REST interface.
+/// Section `restapi`: the Patroni-compatible REST API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RestApi {
-    /// The address that it listens on; the host may be `*`.
+    /// The listen address. The host may be `*`.
     pub listen: HostPort,
-    /// The address at which the other nodes and `ctl` reach it.
+    /// The address at which other nodes and `ctl` reach the API.
     pub connect_address: HostPort,
-    /// `None`: it speaks plain HTTP, and TLS by a certificate that the node makes.
+    /// TLS settings. If `None`, the API serves plain HTTP, and TLS with a certificate that the node
+    /// generates.
     pub tls: Option<ServerTls>,
-    /// Plain HTTP from other hosts is good for changes and passwords, too; else for reading alone.
+    /// Whether other hosts may send changes and passwords over plain HTTP. If false, plain HTTP is
+    /// read-only.
     pub plain_changes: bool,
-    /// Credentials that requests for a change must carry; `None`: none.
+    /// Credentials required for requests that change something, if any.
     pub authentication: Option<Credentials>,
-    /// Others with a password or a certificate, each with its rights; empty: none.
+    /// Additional users, each with a password or certificate and a role.
     pub users: Vec<RestUser>,
-    /// Headers that every answer carries, those of `https_extra_headers` included where it speaks TLS: name → value.
+    /// Headers added to every response, by name. Includes `https_extra_headers` if TLS is
+    /// configured.
     pub http_extra_headers: Map<String, Value>,
-    /// CIDRs and host names that may change something; empty: every client, unless the next key is
-    /// set.
+    /// CIDRs and host names that may make changes. If empty, every client may, unless
+    /// `allowlist_include_members` is set.
     pub allowlist: Vec<String>,
-    /// Members may change something, too; with an empty `allowlist` only they may.
+    /// Whether cluster members may also make changes. With an empty `allowlist`, only members may.
     pub allowlist_include_members: bool,
-    /// The text of the header `Server`: `original`, `minimal` or `productonly`.
+    /// Content of the `Server` header: `original`, `minimal` or `productonly`.
     pub server_tokens: String,
 }
 
-/// Section `ctl`: the operator's commands.
+/// Section `ctl`: settings for `surus ctl`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ctl {
-    /// Credentials for the REST interface; those of `restapi` unless given here.
+    /// Credentials for the REST API. Defaults to the credentials in `restapi`.
     pub authentication: Option<Credentials>,
-    /// For interfaces that speak TLS.
+    /// Settings for REST APIs that use TLS.
     pub tls: ClientTls,
 }
 
-/// Repeats `tls.insecure` as `insecure`, because a dump never loses a key within one schema.
+/// Also serializes `tls.insecure` as `insecure`, because keys are never removed from a dump within
+/// one schema version.
 impl Serialize for Ctl {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeStruct;
@@ -195,49 +202,50 @@ impl Serialize for Ctl {
     }
 }
 
-/// A name and a password for HTTP's basic authentication.
+/// A user name and password for HTTP basic authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Credentials {
-    /// Never empty.
+    /// The user name, which is never empty.
     pub username: String,
-    /// `None` comes out of a file only for a user with a certificate.
+    /// The password. In a loaded configuration it is `None` only for a user with a certificate.
     pub password: Option<Secret>,
 }
 
 impl Credentials {
-    /// True with a name and a password.
+    /// Returns true if both the user name and the password are non-empty.
     pub fn are_whole(&self) -> bool {
         let has_password = self.password.as_ref().is_some_and(|password| !password.0.is_empty());
         has_password && !self.username.is_empty()
     }
 }
 
-/// Section `raft`: this node's part in consensus.
+/// Section `raft`: this node's consensus settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Raft {
-    /// The state directory: Raft's log, the journal, and this node's identity.
+    /// The state directory, which holds the Raft log, the journal and this node's identity.
     pub data_dir: PathBuf,
     /// The address at which the other nodes reach this one.
     pub self_addr: HostPort,
-    /// The address that it listens on; `self_addr` unless given.
+    /// The listen address. Defaults to `self_addr`.
     pub bind_addr: HostPort,
-    /// Addresses of the other nodes, to be called first; membership is in the log.
+    /// Addresses of other nodes to contact first. The actual membership is stored in the Raft log.
     pub partner_addrs: Vec<HostPort>,
-    /// The secret that all nodes share; `None`: see [`PeerAccess`].
+    /// The secret shared by all nodes. See [`PeerAccess`] for the behavior without it.
     pub password: Option<Secret>,
-    /// The secret of before, accepted as well while the nodes change to `password` one by one; `None`
-    /// otherwise.
+    /// The previous secret, which is also accepted during a rolling change to `password`.
     pub password_previous: Option<Secret>,
-    /// The token by which this node joins an existing cluster, in place of a password; `None`:
-    /// none, or in `token_file`.
+    /// The token with which this node joins an existing cluster instead of using a password. `None`
+    /// if there is none or it is in `token_file`.
     pub token: Option<JoinToken>,
     /// The file that holds the token.
     pub token_file: Option<PathBuf>,
-    /// Without a password any peer is let in; there is a warning at every start and in every list.
+    /// Whether to admit any peer if no password is set. This causes a warning at every start and in
+    /// every member list.
     pub insecure: bool,
-    /// Largest number of voters, from 1; further members stay learners. Default 5.
+    /// Maximum number of voters, at least 1. Further members remain learners. Default 5.
     pub voters_max: usize,
-    /// Certificates beside the keys of the nodes; `None`: none is shown, and none asked for.
+    /// Peer certificates, used in addition to node keys. If `None`, no certificate is presented or
+    /// requested.
     pub tls: Option<RaftTls>,
 }
 
@@ -246,7 +254,7 @@ pub struct Raft {
 pub struct CommandOption {
     /// The long name, without dashes.
     pub name: String,
-    /// `None`: an option without a value.
+    /// The value, or `None` for a flag.
     pub value: Option<String>,
 }
 
@@ -258,22 +266,23 @@ impl CommandOption {
         }
     }
 
-    /// All of them, in their order, as a program's arguments.
+    /// Returns the options as command-line arguments, in order.
     pub fn arguments(options: &[CommandOption]) -> Vec<String> {
         options.iter().map(CommandOption::argument).collect()
     }
 }
 
-/// Section `watchdog`: the device that resets a machine which stopped answering.
+/// Section `watchdog`: the device that resets an unresponsive machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Watchdog {
     /// `off`, `automatic`, `required`.
     pub mode: String,
-    /// `testing`: a pipe in place of the device gets the timeout as text, for acceptance tests.
+    /// The driver. With `testing`, the timeout is written as text to a pipe instead of a device,
+    /// for acceptance tests.
     pub driver: String,
     /// Path of the device; default `/dev/watchdog`.
     pub device: PathBuf,
-    /// The machine resets so many seconds before the end of the ttl; −1: half the ttl. `None`: 5,
-    /// or a third of a shorter ttl.
+    /// Number of seconds before the end of the ttl at which the machine is reset. A value of -1
+    /// means half the ttl. The default is 5, or a third of the ttl if that is less.
     pub safety_margin_s: Option<i64>,
 }

@@ -1,17 +1,18 @@
-//! The configuration as JSON that holds no secrets.
+//! Serializes the configuration as JSON with secrets redacted.
 //!
-//! Secrets that have a key of their own print as `<secret>` by their type; this finds those that
-//! users put into parameters, connection strings, URLs and options of their own programs.
+//! Secrets that have a dedicated key print as `<secret>` because of their type. This module finds
+//! the secrets that users put into parameters, connection strings, URLs and the options of custom
+//! commands.
 use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// Stands in place of a secret.
+/// The placeholder that replaces a secret.
 pub const HIDDEN: &str = "<secret>";
 
-/// Anything of the configuration as JSON, without secrets.
+/// Returns any part of the configuration as JSON, with secrets redacted.
 pub fn redacted<T: Serialize>(value: &T) -> Value {
     let mut json = serde_json::to_value(value).unwrap_or(Value::Null);
     each_text(&mut json, &mut |text: &mut String, is_secret: bool| {
@@ -20,7 +21,8 @@ pub fn redacted<T: Serialize>(value: &T) -> Value {
     json
 }
 
-/// The values that [`redacted`] hides because of their names: programs repeat them without the name.
+/// Returns the values that [`redacted`] hides because of their names. External commands may print
+/// these values without the names.
 pub fn named_secrets<T: Serialize>(value: &T) -> Vec<String> {
     let mut json = serde_json::to_value(value).unwrap_or(Value::Null);
     let mut found = Vec::new();
@@ -31,7 +33,7 @@ pub fn named_secrets<T: Serialize>(value: &T) -> Vec<String> {
     found
 }
 
-/// Pairs of a name and a text, those named like a secret hidden.
+/// Returns the name-value pairs, with the values of secret-like names redacted.
 pub fn pairs(pairs: &[(String, String)]) -> Vec<(&str, &str)> {
     pairs
         .iter()
@@ -39,7 +41,7 @@ pub fn pairs(pairs: &[(String, String)]) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// As [`pairs`], for serde.
+/// Like [`pairs`], but for use as a serde serializer.
 pub(super) fn serialize_pairs<S: Serializer>(
     list: &[(String, String)],
     serializer: S,
@@ -47,7 +49,7 @@ pub(super) fn serialize_pairs<S: Serializer>(
     pairs(list).serialize(serializer)
 }
 
-/// Visits the texts in a value, each with whether it has the name of a secret.
+/// Calls `visit` for each string in a value, with a flag that is true if its name denotes a secret.
 fn each_text(value: &mut Value, visit: &mut impl FnMut(&mut String, bool)) {
     match value {
         Value::String(text) => visit(text, false),
@@ -60,7 +62,7 @@ fn each_text(value: &mut Value, visit: &mut impl FnMut(&mut String, bool)) {
             items.iter_mut().for_each(|item| each_text(item, visit));
         }
         Value::Object(map) => {
-            // What stands beside a program's command is handed to it.
+            // The keys next to `command` are passed to that command.
             let is_program = map.get("command").is_some_and(Value::is_string);
             map.iter_mut().for_each(|(name, value)| match value {
                 Value::String(text) if is_secret_name(name) => visit(text, true),
@@ -72,7 +74,7 @@ fn each_text(value: &mut Value, visit: &mut impl FnMut(&mut String, bool)) {
     }
 }
 
-/// The secrets in a command line or a connection string.
+/// Returns the secrets in a command line or connection string.
 fn assigned(text: &str) -> Vec<String> {
     if !may_tell(text) {
         return Vec::new();
@@ -81,7 +83,8 @@ fn assigned(text: &str) -> Vec<String> {
     found.filter_map(|found| Some(secret(&found)?.1.to_owned())).collect()
 }
 
-/// The name and the sign behind it, and the secret; `None`: what was found is none.
+/// Splits a match into the name with its separator, and the secret. Returns `None` if the match is
+/// not a secret.
 fn secret<'t>(found: &Captures<'t>) -> Option<(&'t str, &'t str)> {
     let (group, name) = (1..=4).find_map(|group| Some((group, found.get(group)?.as_str())))?;
     let value = found.get(0)?.as_str()[name.len()..].trim_matches(['\'', '"']);
@@ -89,18 +92,20 @@ fn secret<'t>(found: &Captures<'t>) -> Option<(&'t str, &'t str)> {
     (!is_setting(name) && !is_file).then_some((name, value))
 }
 
-/// Parts of names that mean a secret wherever they stand.
+/// Substrings that denote a secret anywhere in a name.
 const WORDS: &str = "password|passwd|passphrase|secret|token|credential|authorization|\
     (?:access|account|api|azure|cipher|encryption|private|s3|storage)[_-]?key";
-/// Words that mean one only between separators, as in `repo1-cipher-pass`.
+/// Words that denote a secret only between separators, as in `repo1-cipher-pass`.
 const PARTS: &str = "pass|pwd|pw|sas|sig";
-/// Something that every such name has: most text has none of it, and needs no closer look.
+/// Substrings of which every secret name contains at least one. Most text contains none and can
+/// skip the regular expressions.
 const HINTS: [&str; 9] =
     ["pass", "secret", "token", "credential", "authorization", "key", "pw", "sas", "sig"];
 
 static NAME: LazyLock<Regex> = LazyLock::new(|| compiled(&format!("^{}$", name_pattern())));
-/// `name=value`, `name: value` and `"name": "value"` (group 1), `--name value` (group 2). A key is a secret only among
-/// the arguments of a program: `--key=value` (group 3), `--key value` (group 4).
+/// Matches `name=value`, `name: value` and `"name": "value"` (group 1), and `--name value` (group
+/// 2). A name ending in `key` denotes a secret only in command arguments: `--key=value` (group 3)
+/// and `--key value` (group 4).
 static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
     let name = name_pattern();
     let sign = r#"(?:\\?["'])?\s*[=:]\s*(?:(?:bearer|basic)\s+)?"#;
@@ -112,7 +117,8 @@ static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
     let keys = format!(r"({key}\s*=\s*)(?:{quoted}|{plain}+)|({key}\s+)(?:{quoted}|{word})");
     compiled(&format!("{named}|{keys}"))
 });
-/// The login of curl and its like: `-u name:password`, `-uname:password` (groups 1 and 2), and in quotes (3 to 6).
+/// Matches the credentials option of curl and similar tools: `-u name:password` and
+/// `-uname:password` (groups 1 and 2), and their quoted forms (groups 3 to 6).
 static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
     let option = r"(?:^|\s)(?:-\w*u(?:\s+|=)|-u|--(?:proxy-)?user(?:\s+|=))";
     let name = r#"[^\s:"']+:"#;
@@ -137,7 +143,8 @@ fn is_secret_name(name: &str) -> bool {
     may_tell(name) && !is_setting(name) && NAME.is_match(name)
 }
 
-/// True for a key that is handed to a program under this name; the path of a file with one is none.
+/// Returns true if this argument passes a cryptographic key to a command. The path of a key file is
+/// not a secret.
 fn is_key(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let ends = || ["_key", "-key", ".key"].iter().any(|end| name.ends_with(end));
@@ -148,12 +155,12 @@ fn is_path(value: &str) -> bool {
     value.starts_with(['/', '~'])
 }
 
-/// True for settings that are named like a secret and are none.
+/// Returns true for settings that are named like a secret but are not secret.
 fn is_setting(name: &str) -> bool {
     name.to_ascii_lowercase().contains("password_encryption")
 }
 
-/// Text with the values of names that mean a secret and the passwords of URLs hidden.
+/// Returns the text with the values of secret-like names and the passwords in URLs redacted.
 pub fn redacted_text(text: &str) -> String {
     let text = hide_logins(hide_urls(text));
     if !may_tell(&text) {
@@ -174,14 +181,14 @@ fn hide_logins(text: String) -> String {
         let name = [1, 3, 5].iter().find_map(|group| found.get(*group));
         let name = name.map_or("", |name| name.as_str());
         match found[0][name.len()..].starts_with("//") {
-            true => found[0].to_owned(), // an address
+            true => found[0].to_owned(), // a URL
             false => format!("{name}{HIDDEN}"),
         }
     };
     LOGIN.replace_all(&text, hidden).into_owned()
 }
 
-/// `scheme://user:password@host` loses its password.
+/// Redacts the password in `scheme://user:password@host`.
 fn hide_urls(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -253,7 +260,7 @@ mod tests {
         }
     }
 
-    /// The dump showed the key that a replica method hands to its program.
+    /// A dump must not show the key that a replica method passes to its command.
     #[test]
     fn what_is_handed_to_a_program_as_a_key_or_a_login_is_hidden() {
         for (command, shown) in [

@@ -1,12 +1,12 @@
-//! The effect of a changed file on a running node: each key that differs comes into force, waits
-//! for a restart, or is refused.
+//! Determines the effect of a configuration reload on a running node. Each changed key is applied,
+//! deferred until a restart, or rejected.
 //!
-//! This is the one place where an old configuration becomes a new one. A value that waits for a
-//! restart of Surus stays the old one in the result, so that no two parts of the daemon work with
-//! different values.
+//! This is the only place where an old configuration becomes a new one. A value that requires a
+//! restart of Surus keeps its old value in the result, so that all parts of the daemon use the same
+//! value.
 //!
-//! Invariant: every field of [`Config`] and of its sections has a row here; one without does not
-//! compile.
+//! Invariant: every field of [`Config`] and of its sections is listed here. A missing field is a
+//! compile error.
 use std::fmt;
 
 use super::{Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, Watchdog};
@@ -14,31 +14,32 @@ use super::{Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, Watch
 /// The effect of a changed key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// In force.
+    /// Applied immediately.
     Now,
-    /// Written; PostgreSQL reads it at its next start.
+    /// Written to the configuration files. PostgreSQL reads it at its next start.
     RestartPostgresql,
-    /// The old value stays until Surus is started again.
+    /// The old value remains until Surus is restarted.
     RestartSurus,
-    /// Read where a cluster is created; one that exists stays as it is.
+    /// Used only when a cluster is created. An existing cluster is unaffected.
     AtCreation,
-    /// The old value stays, because the new one is impossible: the reason.
+    /// The old value remains because the new value was rejected for the given reason.
     Refused(String),
 }
 
-/// One reload: the keys that differ, each with its effect, in the order of the file.
+/// The keys changed by one reload, each with its effect, in file order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change(pub Vec<(&'static str, Effect)>);
 
 impl Change {
-    /// True when `key`, or a key below it, differs.
+    /// Returns true if `key` or any key below it has changed.
     pub fn touches(&self, key: &str) -> bool {
         self.0.iter().any(|(changed, _)| {
             changed.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         })
     }
 
-    /// The new value of `key` and of all below it turned out to be impossible; or, where it is the same, what it names.
+    /// Marks `key` and all keys below it as rejected. The key may be unchanged if the problem is in
+    /// the object that it refers to.
     pub fn refuse(&mut self, key: &'static str, why: impl ToString) {
         if !self.touches(key) {
             self.0.push((key, Effect::Now));
@@ -55,7 +56,8 @@ impl Change {
         self.0.iter().filter(|(_, effect)| effect == wanted).map(|(key, _)| *key).collect()
     }
 
-    /// The keys that are not in force although the file has them; one sentence for each kind.
+    /// Returns messages that list the changed keys that have not taken effect, one for each kind of
+    /// effect.
     pub fn pending(&self) -> Vec<String> {
         let mut told = Vec::new();
         for (effect, what) in [
@@ -89,8 +91,9 @@ impl fmt::Display for Change {
     }
 }
 
-/// Compares two values of one type field by field. `Inside` has rows of its own, `Unseen` is no
-/// key; a field that waits for a restart of Surus is put back.
+/// Compares two values of one type field by field. `Inside` marks a field that is compared
+/// separately, and `Unseen` a field that is not a configuration key. A field that requires a
+/// restart of Surus is reset to its old value.
 macro_rules! compare {
     ($keys:ident, $type:ident, $old:expr, $new:expr, $($field:ident $key:literal $effect:ident,)*)
     => {
@@ -114,8 +117,8 @@ macro_rules! compare {
 
 type Keys = Vec<(&'static str, Effect)>;
 
-/// The configuration that the node runs with after the file `new` was read over `old`, and the keys
-/// that differ.
+/// Returns the configuration that the node runs with after reloading `new` over `old`, and the
+/// changed keys.
 pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     let mut keys = Keys::new();
     compare!(keys, Config, old, new,
@@ -208,7 +211,8 @@ fn raft(keys: &mut Keys, old: &Raft, new: &mut Raft) {
     raft_passwords(keys, old, new);
 }
 
-/// From one password to another at once; peers that were let in without one stay until a restart.
+/// A change from one password to another applies immediately. Adding or removing the password
+/// requires a restart, because peers that were admitted without one stay connected.
 fn raft_passwords(keys: &mut Keys, old: &Raft, new: &mut Raft) {
     let at_once = old.password.is_some() && new.password.is_some();
     let effect = || if at_once { Effect::Now } else { Effect::RestartSurus };
@@ -248,7 +252,7 @@ fn postgresql(keys: &mut Keys, old: &Postgresql, new: &mut Postgresql) {
         create_replica_methods "postgresql.create_replica_methods" Now,
         spare_methods "postgresql (replica methods)" Now,
     );
-    // Until then PostgreSQL does not listen at the new address.
+    // PostgreSQL does not listen on the new address until it is restarted.
     let moves = (&old.listen_addresses, old.port) != (&new.listen_addresses, new.port);
     let connect = keys.iter_mut().find(|(key, _)| *key == "postgresql.connect_address");
     if let Some((_, effect)) = connect.filter(|_| moves) {

@@ -1,10 +1,12 @@
-//! The part of the dynamic configuration that runs a program or loads a library, for a node that takes none of it from
-//! the cluster (`security.remote_commands: refuse`): whoever may write to the log then runs nothing there (SEC-33).
+//! Removes the settings that run a command or load a library from the dynamic configuration, on a
+//! node with `security.remote_commands: refuse`. Write access to the Raft log then does not allow
+//! running code on that node (SEC-33).
 use serde_json::{Map, Value};
 
 use crate::config::{Callbacks, Dynamic, PermanentSlot};
 
-/// Parameters of PostgreSQL that load or run code, beside those whose names end in `_command` or `_preload_libraries`.
+/// PostgreSQL parameters that load or run code, in addition to the names that end in `_command` or
+/// `_preload_libraries`.
 const LOADING: [&str; 7] = [
     "archive_library",
     "dynamic_library_path",
@@ -16,7 +18,7 @@ const LOADING: [&str; 7] = [
 ];
 
 impl Dynamic {
-    /// Takes all of it out; a warning says which keys it were.
+    /// Removes all settings that run or load code, and adds a warning that lists their keys.
     pub fn refuse_commands(&mut self) {
         let mut refused = Vec::new();
         let all = &mut self.postgresql;
@@ -66,7 +68,8 @@ fn runs_something(name: &str) -> bool {
         || LOADING.contains(&name.as_str())
 }
 
-/// Its plugin has a path. PostgreSQL looks for a plain name among the installed libraries alone.
+/// Returns true if the slot's plugin is a path. PostgreSQL resolves a plain name only among the
+/// installed libraries.
 fn loads_a_file(slot: &PermanentSlot) -> bool {
     slot.logical.as_ref().is_some_and(|of| of.plugin.contains('/'))
 }

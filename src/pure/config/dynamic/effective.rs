@@ -1,11 +1,12 @@
-//! PostgreSQL's settings in force: the dynamic configuration and, over it, the node's own file.
+//! Computes the effective PostgreSQL settings by merging the node's local file over the dynamic
+//! configuration.
 use serde_json::{Map, Value};
 
 use crate::config::{Callbacks, Dynamic, PgUser, PostgresSettings, Postgresql};
 use crate::postgres::guc::managed::is_owned;
 
-/// Merges key by key: the local file wins, except for the parameters that must be equal on all
-/// nodes, which only the dynamic configuration sets. `use_slots` is dynamic alone.
+/// Merges the settings key by key. The local file takes precedence, except for `use_slots` and the
+/// parameters that must be equal on all nodes, which come only from the dynamic configuration.
 pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
     let (local, all) = (&config.settings, &dynamic.postgresql);
     PostgresSettings {
@@ -33,7 +34,8 @@ pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
 }
 
 impl Postgresql {
-    /// The account that runs pg_rewind's queries: the rewind user, else the superuser.
+    /// Returns the account that runs pg_rewind's queries: the rewind user if configured, otherwise
+    /// the superuser.
     pub fn rewind_user(&self) -> &PgUser {
         self.rewind.as_ref().unwrap_or(&self.superuser)
     }
@@ -49,7 +51,8 @@ fn maps(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Val
     merged
 }
 
-/// Names of parameters are equal in any case, so a local one replaces all its spellings.
+/// Merges parameters. Names are case-insensitive, so a local parameter replaces every spelling of
+/// its name.
 fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Value> {
     let local = local.iter().filter(|(name, _)| !is_owned(name));
     let mut merged = all.clone();
@@ -60,9 +63,10 @@ fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<Strin
     merged
 }
 
-/// A distribution's postgresql.conf names pg_hba.conf and pg_ident.conf, and with it the parameters that were copied
-/// from there. Where they are the files that Surus writes anyway, or empty, nothing is the operator's own. A relative
-/// name begins at the directory of the configuration, as in Patroni.
+/// Removes `hba_file` and `ident_file` if they are empty or name the files that Surus writes
+/// anyway. A distribution's postgresql.conf sets them, so they are often copied into the parameters
+/// without referring to a file that the operator manages. A relative path is resolved against the
+/// configuration directory, as in Patroni.
 fn without_own_files(config: &Postgresql, mut all: Map<String, Value>) -> Map<String, Value> {
     let dir = config.config_dir.as_ref().unwrap_or(&config.data_dir);
     for (name, file) in [("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")] {
@@ -104,7 +108,7 @@ mod tests {
         assert_eq!(parameters(&local, &all), expected);
     }
 
-    /// A key in the place of its neighbour could remove data.
+    /// Confusing two adjacent keys could remove data.
     #[test]
     fn each_key_of_a_node_lies_over_the_same_of_all() {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
@@ -131,7 +135,7 @@ mod tests {
         assert_eq!(merged.callbacks_wait, Some(true));
     }
 
-    /// `bootstrap.pg_hba` was left out, and no standby was let in.
+    /// Otherwise `bootstrap.pg_hba` would be ignored and no standby could connect.
     #[test]
     fn a_name_of_the_file_that_is_written_anyway_changes_nothing() {
         let left = |place: &str, hba_file: &str| {
@@ -150,12 +154,12 @@ mod tests {
         };
         let etc = "config_dir: /etc/pg/,";
         assert!(!left(etc, "/etc/pg/pg_hba.conf") && !left("", "/p/pg_hba.conf"));
-        // PostgreSQL does not start with it. Source: patroni/patroni#2505.
+        // PostgreSQL does not start with an empty value. Source: patroni/patroni#2505.
         assert!(!left("", "''"));
         assert!(left(etc, "/etc/pg/other.conf") && left("", "/etc/pg/pg_hba.conf"));
     }
 
-    /// PostgreSQL looked for it in the root directory, and did not start.
+    /// Otherwise PostgreSQL would look for the file in the root directory and fail to start.
     #[test]
     fn a_relative_name_of_a_file_begins_at_the_configuration() {
         let file = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\

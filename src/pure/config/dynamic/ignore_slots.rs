@@ -1,28 +1,29 @@
-//! `ignore_slots`: the replication slots that are the operator's own.
+//! Parses `ignore_slots`, which lists the replication slots that the operator manages.
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::Node;
 
-/// What a rule may say of a slot.
+/// The slot properties that a rule may specify.
 const PROPERTIES: [&str; 4] = ["name", "type", "database", "plugin"];
 
-/// A rule of `ignore_slots`: it covers the slots that have all that it names.
+/// A rule of `ignore_slots`. It matches the slots that have all the specified properties.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct IgnoredSlot {
-    /// Name of the slot; `None`: any.
+    /// Name of the slot. `None` matches any.
     pub name: Option<String>,
-    /// `physical` or `logical`; `None`: both.
+    /// `physical` or `logical`. `None` matches both.
     pub kind: Option<String>,
-    /// The database of a logical slot; `None`: any.
+    /// The database of a logical slot. `None` matches any.
     pub database: Option<String>,
-    /// The output plugin of a logical slot; `None`: any.
+    /// The output plugin of a logical slot. `None` matches any.
     pub plugin: Option<String>,
 }
 
 impl IgnoredSlot {
-    /// True for a slot with these properties; a physical one has neither database nor plugin.
+    /// Returns true if the rule matches a slot with these properties. A physical slot has no
+    /// database or plugin.
     pub fn covers(&self, name: &str, physical: bool, database: &str, plugin: &str) -> bool {
         let kind = if physical { "physical" } else { "logical" };
         let wanted = [&self.name, &self.kind, &self.database, &self.plugin];
@@ -31,7 +32,8 @@ impl IgnoredSlot {
     }
 }
 
-/// True for a rule of `ignore_slots` that no slot can match: none has another property, or is physical and decodes.
+/// Returns true for an `ignore_slots` entry that cannot match any slot, for example because it has
+/// an unknown property or combines `physical` with a database or plugin.
 pub fn covers_nothing(rule: &Value) -> bool {
     let Some(rule) = rule.as_object().filter(|rule| !rule.is_empty()) else { return true };
     let decodes = rule.contains_key("database") || rule.contains_key("plugin");
@@ -39,7 +41,8 @@ pub fn covers_nothing(rule: &Value) -> bool {
     !rule.keys().all(known) || decodes && rule.get("type").is_some_and(|kind| kind == "physical")
 }
 
-/// The rules of the dynamic configuration; one that covers nothing is named and left out.
+/// Parses the rules from the dynamic configuration. An entry that cannot match is skipped with a
+/// warning.
 pub(crate) fn read(top: &Section) -> Vec<IgnoredSlot> {
     let list = top.get("ignore_slots").map(Node::value).unwrap_or_default();
     if list.as_array().into_iter().flatten().any(covers_nothing) {

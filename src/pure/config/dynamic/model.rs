@@ -1,83 +1,93 @@
-//! The dynamic configuration as values, with defaults and limits applied: the settings that are the
-//! same on every node.
+//! Defines the typed dynamic configuration, with defaults and limits applied. These settings are
+//! the same on every node.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::config::value::scalar::parse_bool;
 use crate::config::{HostPort, IgnoredSlot, PostgresSettings};
 
-/// Rows of the history that are kept at most.
+/// Maximum number of history rows that are retained.
 pub const HISTORY_MAX: usize = 10_000;
 
-/// The dynamic configuration with defaults and limits applied. Times in milliseconds.
+/// The dynamic configuration with defaults and limits applied. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Dynamic {
-    /// Life of a lease without a renewal; at least 2000.
+    /// Duration of a lease without renewal. At least 2000.
     pub ttl_ms: u64,
-    /// Time between two HA cycles.
+    /// Interval between two HA loop iterations.
     pub loop_wait_ms: u64,
-    /// Time after which a restore_command that hangs no longer delays a promotion, and for which a change is waited for.
+    /// Timeout for a hanging restore_command during a promotion, and for waiting for a change.
     pub retry_timeout_ms: u64,
-    /// Bytes that a candidate may lack of the last leader's WAL.
+    /// Maximum number of bytes of the last leader's WAL that a candidate may lack.
     pub maximum_lag_on_failover: u64,
-    /// Only members on the newest timeline may lead.
+    /// Whether only members on the newest timeline may become the leader.
     pub check_timeline: bool,
-    /// Maintenance mode: nothing happens by itself.
+    /// Maintenance mode, in which no automatic action is taken.
     pub pause: bool,
-    /// Rows of the history that are kept, the newest ones; 0: [`HISTORY_MAX`], the most that can be.
+    /// Number of newest history rows to retain. Zero means the maximum, [`HISTORY_MAX`].
     pub max_timelines_history: usize,
-    /// Without a majority the leader goes on while every member that could lead promises to wait.
+    /// Whether the leader continues without a Raft majority while every member that could lead
+    /// promises to wait.
     pub failsafe_mode: bool,
-    /// Time that a primary may take to start before another member may lead; 0: at once.
+    /// Time that a primary may take to start before another member may take over. Zero means
+    /// immediate failover.
     pub primary_start_timeout_ms: u64,
-    /// Limit for an orderly stop of a primary in synchronous modes; 0: [`FAST_STOP_MS_MAX`].
+    /// Timeout for a clean shutdown of a primary in the synchronous modes. Zero means
+    /// [`FAST_STOP_MS_MAX`].
     pub primary_stop_timeout_ms: u64,
-    /// Commits wait for all synchronous standbys, or for any `synchronous_node_count` of them.
+    /// Whether commits wait for all synchronous standbys, or for any `synchronous_node_count` of
+    /// them.
     pub synchronous_mode: SynchronousMode,
-    /// Without a synchronous standby commits wait; else they go on without one.
+    /// Whether commits block while no synchronous standby is available.
     pub synchronous_mode_strict: bool,
-    /// Number of synchronous standbys that are wanted; at least 1.
+    /// Desired number of synchronous standbys. At least 1.
     pub synchronous_node_count: u32,
-    /// Bytes that a synchronous standby may lag behind the best; 0 or less: no limit.
+    /// Maximum lag in bytes of a synchronous standby behind the most advanced standby. Zero or less
+    /// means no limit.
     pub maximum_lag_on_syncnode: i64,
     /// Time after which a slot that no member claims is dropped.
     pub member_slots_ttl_ms: u64,
-    /// Largest number of voters, from 1; `None`: each arbiter goes by `raft.voters_max` of its own file.
+    /// Maximum number of voters, at least 1. If `None`, the arbiter uses `raft.voters_max` from its
+    /// local file.
     pub voters_max: Option<usize>,
-    /// Silence after which a voter that stands in the way of the next failure loses its vote; 0: it keeps it.
+    /// Time after which an unreachable voter loses its vote if it reduces the tolerance for another
+    /// failure. Zero disables this.
     pub dead_voter_timeout_ms: u64,
-    /// A node that is no member is let in by a token alone, whatever password it knows.
+    /// Whether a node that is not a member needs a token to join, even if it knows the password.
     pub join_requires_token: bool,
-    /// Age at which a member's key is replaced; 0: by order alone.
+    /// Age at which a member's key is rotated. Zero means only on request.
     pub rekey_after_ms: u64,
-    /// The part of `postgresql` that holds for all nodes.
+    /// The cluster-wide part of `postgresql`.
     pub postgresql: PostgresSettings,
-    /// Slots that the operator wants kept, physical and logical.
+    /// The configured permanent slots, both physical and logical.
     pub permanent_slots: Vec<PermanentSlot>,
-    /// `slots_copy`: a replica restarts by itself for its copies of logical slots; else they wait for a restart.
+    /// `slots_copy`: whether a replica restarts automatically to activate its copies of logical
+    /// slots. Otherwise the copies wait for the next restart.
     pub restarts_for_slots: bool,
-    /// Physical slots that Surus leaves alone.
+    /// Rules for the slots that Surus does not manage.
     pub ignored_slots: Vec<IgnoredSlot>,
-    /// The remote that is followed; `None`: a primary cluster.
+    /// The remote that this cluster follows. `None` for a primary cluster.
     pub standby_cluster: Option<StandbyCluster>,
-    /// The section was taken out, and the cluster follows the remote until it may be promoted.
+    /// True if the `standby_cluster` section was removed and the cluster follows the remote until
+    /// it may be promoted.
     pub leaves_standby: bool,
-    /// Adjusted and ignored settings, one sentence each.
+    /// Warnings about adjusted and ignored settings.
     pub warnings: Vec<String>,
 }
 
-/// Limit for a fast shutdown in ms, unless `primary_stop_timeout` counts; then it becomes an immediate
-/// one, which is not a clean one.
+/// Timeout for a fast shutdown in ms, unless `primary_stop_timeout` applies. After it, Surus
+/// escalates to an immediate shutdown, which is not clean.
 pub const FAST_STOP_MS_MAX: u64 = 45_000;
 
-/// Longest time between two polls of PostgreSQL, in ms, where `loop_wait` is longer: load balancers go by the
-/// last one.
+/// Maximum interval between two polls of PostgreSQL in ms, even if `loop_wait` is longer. Load
+/// balancer checks are answered from the last poll.
 pub const POLL_MS_MAX: u64 = 1_000;
 
 impl Dynamic {
-    /// Limit for a fast shutdown in ms. In synchronous modes `primary_stop_timeout` counts for a
-    /// primary: what it acknowledged is on a standby. A planned exchange it only gives more time: with
-    /// less, its stop at once would make it a failure.
+    /// Returns the timeout for a fast shutdown in ms. In the synchronous modes,
+    /// `primary_stop_timeout` applies to a primary, because a standby has all its acknowledged
+    /// commits. For a switchover it can only extend the timeout, because an early immediate
+    /// shutdown would turn the switchover into a failover.
     pub fn fast_stop_ms(&self, writes: bool, hands_over: bool) -> u64 {
         let given = self.primary_stop_timeout_ms;
         let counts = writes && given > 0 && self.synchronous_mode != SynchronousMode::Off;
@@ -100,7 +110,7 @@ pub enum SynchronousMode {
 }
 
 impl SynchronousMode {
-    /// The mode that this value of the key means, as Patroni reads it; `None`: it means none.
+    /// Parses the value of the key as Patroni does. Returns `None` for an invalid value.
     pub fn parse(value: &Value) -> Option<SynchronousMode> {
         if value.as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case("quorum")) {
             return Some(SynchronousMode::Quorum);
@@ -110,50 +120,55 @@ impl SynchronousMode {
     }
 }
 
-/// A slot that the operator wants kept, on the leader and on the members that may lead next.
+/// A configured slot that is maintained on the leader and on the members that may become the
+/// leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PermanentSlot {
-    /// Name as PostgreSQL takes it.
+    /// The slot name, normalized for PostgreSQL.
     pub name: String,
-    /// What a logical slot decodes; `None`: it is a physical one.
+    /// Database and plugin of a logical slot. `None` for a physical slot.
     pub logical: Option<Decoding>,
-    /// `cluster_type`: only in a standby cluster, or only in a primary one; `None`: in both.
+    /// `cluster_type`: whether the slot exists only in a standby cluster (true) or only in a
+    /// primary cluster (false). `None` means both.
     pub in_standby_cluster: Option<bool>,
-    /// A new leader keeps its copy of this logical slot also if that is not ready.
+    /// Whether a new leader keeps its copy of this logical slot even if the copy is not ready.
     pub keep_unready: bool,
 }
 
-/// What a logical slot decodes, and by which plugin.
+/// The database and output plugin of a logical slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decoding {
     /// Name of the database.
     pub database: String,
-    /// Name of the output plugin, `pgoutput` or `test_decoding` for instance.
+    /// Name of the output plugin, for example `pgoutput` or `test_decoding`.
     pub plugin: String,
 }
 
 /// Patroni's `standby_cluster`: the cluster that this one follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandbyCluster {
-    /// Host of the remote, or several with commas; `None`: only an archive is followed.
+    /// Host of the remote, or a comma-separated list of hosts. `None` if only an archive is
+    /// followed.
     pub host: Option<String>,
-    /// Port of all its hosts; `None`: 5432.
+    /// Port of all hosts. The default is 5432.
     pub port: Option<u16>,
-    /// The slot on the remote to stream by; `None`: it is streamed without one.
+    /// The replication slot to use on the remote, if any.
     pub primary_slot_name: Option<String>,
-    /// Names of methods to make a replica; their sections are in each node's `postgresql`. Empty:
-    /// `basebackup`.
+    /// Names of the replica creation methods, which are defined in each node's `postgresql`
+    /// section. If empty, `basebackup` is used.
     pub create_replica_methods: Vec<String>,
-    /// Command that fetches WAL from the remote's archive; `None`: WAL comes by streaming alone.
+    /// Command that fetches WAL from the remote's archive. If `None`, WAL is only streamed.
     pub restore_command: Option<String>,
-    /// Command that removes WAL from the archive that no standby needs; `None`: none.
+    /// Command that removes WAL that no standby needs from the archive, if any.
     pub archive_cleanup_command: Option<String>,
-    /// Delay of replay on the standby leader, as PostgreSQL writes it (`5min`); `None`: no delay.
+    /// Replay delay on the standby leader in PostgreSQL notation, such as `5min`. `None` means no
+    /// delay.
     pub recovery_min_apply_delay: Option<String>,
 }
 
 impl StandbyCluster {
-    /// The hosts in the order in which they are tried; none where only an archive is followed.
+    /// Returns the hosts in the order in which they are tried. Empty if only an archive is
+    /// followed.
     pub fn hosts(&self) -> Vec<HostPort> {
         let port = self.port.unwrap_or(5432);
         let names = self.host.iter().flat_map(|list| list.split(',')).map(str::trim);
@@ -161,7 +176,8 @@ impl StandbyCluster {
         names.map(|host| HostPort { host: host.to_owned(), port }).collect()
     }
 
-    /// The remote's address, for texts and for comparing: `a,b:5432`, or the archive.
+    /// Returns the remote's address for display and comparison: `a,b:5432`, or a placeholder for an
+    /// archive.
     pub fn address(&self) -> String {
         match &self.host {
             Some(host) => format!("{host}:{}", self.port.unwrap_or(5432)),

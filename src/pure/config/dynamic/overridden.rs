@@ -1,5 +1,5 @@
-//! Parameters of the dynamic configuration that seem to have no effect: on one node another value
-//! counts.
+//! Finds parameters of the dynamic configuration that have no effect on a node because another
+//! setting overrides them.
 use serde_json::Value;
 
 use crate::config::value::scalar::text_of_setting;
@@ -7,8 +7,8 @@ use crate::config::{Dynamic, Postgresql};
 use crate::postgres::guc::managed::is_owned;
 use crate::postgres::guc::recovery::setting_in;
 
-/// Their names, each with the place of the value that counts. `auto_conf` is the text of
-/// postgresql.auto.conf, which PostgreSQL reads last.
+/// Returns the names of the overridden parameters, each with the source of the effective value.
+/// `auto_conf` is the content of postgresql.auto.conf, which PostgreSQL reads last.
 pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<String> {
     let place = |name: &str, value: &Value| {
         let wanted = text_of_setting(name, value)?;

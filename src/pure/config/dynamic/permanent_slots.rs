@@ -1,4 +1,5 @@
-//! Permanent slots of the dynamic configuration: those that exist without a member that claims them.
+//! Parses the permanent slots of the dynamic configuration, which exist without being claimed by a
+//! member.
 use serde_json::Value;
 
 use crate::config::parse::reader::Section;
@@ -6,13 +7,13 @@ use crate::config::section::postgresql_parse;
 use crate::config::{Decoding, PermanentSlot};
 use crate::postgres::slot::slot_name;
 
-/// The names of the key, in Patroni's order: the first one that holds something counts.
+/// The aliases of the key in Patroni's order of precedence. The first non-empty one is used.
 pub const KEYS: [&str; 3] = ["permanent_replication_slots", "permanent_slots", "slots"];
 
-/// The reason why no node could make this slot, as a part of a sentence. Without a `type` it is physical unless it has
-/// all that a logical one needs, as with Patroni.
+/// Returns the reason why no node could create this slot, worded to follow the slot's name. As in
+/// Patroni, a slot without `type` is physical unless it has everything that a logical slot needs.
 pub fn obstacle(slot: &Value) -> Option<&'static str> {
-    // YAML makes a number of a name that has digits alone.
+    // YAML parses an all-digit name as a number.
     let is_set = |key: &str| {
         slot[key].is_number() || slot[key].as_str().is_some_and(|text| !text.is_empty())
     };
@@ -25,7 +26,7 @@ pub fn obstacle(slot: &Value) -> Option<&'static str> {
     }
 }
 
-/// The first of the three names of this key that holds something, in Patroni's order.
+/// Parses the slots under the first non-empty alias of the key.
 pub(crate) fn read(top: &Section) -> Vec<PermanentSlot> {
     let mut filled = KEYS.into_iter().filter(|key| !top.child(key).entries().is_empty());
     let Some(first) = filled.next() else { return Vec::new() };
@@ -68,7 +69,7 @@ fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
         }
     };
     if logical.is_some() {
-        // Decoding needs a primary: a standby cluster has none.
+        // Logical decoding needs a primary, which a standby cluster does not have.
         return Some(PermanentSlot {
             logical,
             in_standby_cluster: Some(false),

@@ -1,8 +1,10 @@
-//! `slots_copy`: when a replica gets its copies of logical slots. Before PostgreSQL 17 they take effect at a start.
+//! Parses `slots_copy`, which determines when a replica activates its copies of logical slots.
+//! Before PostgreSQL 17, a copy takes effect only at server start.
 use crate::config::parse::reader::Section;
 
-/// True for `restart`: a replica restarts for them, while it is idle. False for `wait`: they come with its next
-/// restart, which is the operator's. `None`: it is another word. Any case, as with the other words.
+/// Returns true for `restart`, with which an idle replica restarts to activate the copies. Returns
+/// false for `wait`, with which the copies wait until the operator restarts the replica. Returns
+/// `None` for any other value. Matching is case-insensitive.
 pub fn restarts(word: &str) -> Option<bool> {
     match word.to_ascii_lowercase().as_str() {
         "restart" => Some(true),
@@ -11,7 +13,8 @@ pub fn restarts(word: &str) -> Option<bool> {
     }
 }
 
-/// The key of the dynamic configuration, `restart` where it is not set, or left empty by a template.
+/// Reads the key from the dynamic configuration. The default, also for an empty value, is
+/// `restart`.
 pub(crate) fn read(top: &Section) -> bool {
     let Some(word) = top.filled_text("slots_copy") else { return true };
     restarts(&word).unwrap_or_else(|| {

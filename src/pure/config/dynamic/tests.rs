@@ -82,7 +82,7 @@ fn synchronous_mode_is_boolean_like_or_quorum() {
     assert_eq!(mode(json!("maybe")), SynchronousMode::Off);
 }
 
-/// A slip would show only when the setting is needed: in a failover, or after a year.
+/// A mix-up would show only when the setting is needed, for example during a failover a year later.
 #[test]
 fn each_key_sets_the_field_of_its_name_alone() {
     let read = |config: Value| {
@@ -130,7 +130,8 @@ fn a_standby_cluster_needs_a_source() {
     assert_eq!(found.recovery_min_apply_delay.as_deref(), Some("5min"));
 }
 
-/// The port became 5432, and the number one standby.
+/// An out-of-range port must not silently become 5432, and a huge count must not become one
+/// standby.
 #[test]
 fn a_number_that_is_too_large_is_told_or_means_all() {
     let read = |value: Value| Dynamic::from_value(Some(&value));
@@ -162,7 +163,7 @@ fn permanent_slots_know_their_kind_of_cluster() {
     assert_eq!(alias.permanent_slots.len(), 1);
 }
 
-/// Only a copy of a logical slot has to get ready.
+/// Only the copy of a logical slot can be unready.
 #[test]
 fn keep_unready_counts_for_logical_slots_alone() {
     let logical = json!({"type": "logical", "database": "d", "plugin": "p", "keep_unready": true});
@@ -174,7 +175,8 @@ fn keep_unready_counts_for_logical_slots_alone() {
     assert!(told.contains("slots.spare.keep_unready: has no effect"), "{told}");
 }
 
-/// A cluster that came from Patroni kept the slots of the newer name, and dropped those that were in use.
+/// Otherwise a cluster migrated from Patroni would keep the slots under the newer key and drop the
+/// slots that are in use.
 /// Spec: SL-8.
 #[test]
 fn of_several_names_of_permanent_slots_patronis_first_counts() {
@@ -206,7 +208,8 @@ fn parameters_that_a_nodes_own_file_decides_are_named() {
     );
 }
 
-/// A remote was followed without its slot, and no script moved the address, without a word.
+/// Otherwise a remote would silently be followed without its slot, or a callback that moves an
+/// address would never run.
 #[test]
 fn a_misspelt_key_of_an_inner_section_is_named_too() {
     let told = |value: Value| Dynamic::from_value(Some(&value)).warnings.join("; ");

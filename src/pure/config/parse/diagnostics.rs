@@ -1,44 +1,44 @@
-//! Faults of a configuration, worded so that the reader finds the place at once.
+//! Defines configuration validation errors, which point to the file, line and key.
 //!
-//! Faults are collected, never thrown one by one: an operator who corrects a file wants the whole
-//! list.
+//! Errors are collected instead of being returned one at a time, so that the operator can fix them
+//! all in one pass.
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
 use crate::config::redact::redacted_text;
 
-/// The place of a value: a file (or an environment variable) and, in files, the line.
+/// The location of a value: a file and line, or an environment variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The file's path, or `environment variable NAME`.
     pub source: Arc<str>,
-    /// Counted from 1; `None` where lines mean nothing.
+    /// Line number, starting at 1. `None` if the source has no lines.
     pub line: Option<usize>,
 }
 
 impl Place {
-    /// A place in a file.
+    /// Creates a location in `source`.
     pub fn new(source: &Arc<str>, line: Option<usize>) -> Place {
         Place { source: source.clone(), line }
     }
 }
 
-/// One fault (or, among warnings, an oddity).
+/// A validation error or warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The file's path, or `environment variable NAME`.
     pub source: String,
-    /// Dotted path of the key; empty when the whole text is meant.
+    /// Dotted path of the key. Empty if the error concerns the whole text.
     pub key: String,
-    /// Counted from 1; `None` where lines mean nothing.
+    /// Line number, starting at 1. `None` if the source has no lines.
     pub line: Option<usize>,
-    /// The fault and its remedy, without a full stop.
+    /// The problem and its remedy, without a final period.
     pub message: String,
 }
 
 impl Fault {
-    /// A fault of `key`, found at `place`.
+    /// Creates an error for `key` at the given location.
     pub fn new(place: &Place, key: &str, message: impl Into<String>) -> Fault {
         Fault {
             source: place.source.to_string(),
@@ -49,9 +49,9 @@ impl Fault {
     }
 }
 
-/// Keys and values are the user's: line ends and other control characters must not break a line.
-/// A quote that was never closed swallows the lines after it, passwords among them: of a text of
-/// several lines only the first and the last are shown, without what looks like a secret.
+/// Reduces text to a single line, because keys and values are user input and may contain control
+/// characters. An unterminated quote absorbs the following lines, which may include passwords.
+/// Multi-line text is therefore reduced to its first and last line, with secrets redacted.
 fn on_one_line(text: &str) -> String {
     let mut lines = text.split(char::is_control).filter(|line| !line.trim().is_empty());
     match (lines.next(), lines.next_back()) {
@@ -65,7 +65,7 @@ fn on_one_line(text: &str) -> String {
 }
 
 impl fmt::Display for Fault {
-    /// One sentence: `FILE:LINE: key: what is wrong; what to do`.
+    /// Formats the error as `FILE:LINE: key: what is wrong; what to do`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.source)?;
         if let Some(line) = self.line {
@@ -80,7 +80,7 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// Collects faults and warnings while a configuration is read.
+/// Collects validation errors and warnings while a configuration is parsed.
 #[derive(Debug, Default)]
 pub struct Report {
     faults: RefCell<Vec<Fault>>,
@@ -88,17 +88,17 @@ pub struct Report {
 }
 
 impl Report {
-    /// Something that makes the configuration unusable.
+    /// Records an error that makes the configuration unusable.
     pub fn fault(&self, fault: Fault) {
         self.faults.borrow_mut().push(fault);
     }
 
-    /// An oddity that does not make the configuration unusable.
+    /// Records a warning, which leaves the configuration usable.
     pub fn warn(&self, warning: Fault) {
         self.warnings.borrow_mut().push(warning);
     }
 
-    /// Faults and warnings, each in the order of their lines.
+    /// Returns the errors and the warnings, each sorted by location.
     pub fn finish(self) -> (Vec<Fault>, Vec<Fault>) {
         let mut faults = self.faults.into_inner();
         let mut warnings = self.warnings.into_inner();

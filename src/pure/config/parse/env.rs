@@ -1,4 +1,4 @@
-//! The `PATRONI_*` environment variables, laid over the file.
+//! Applies the `PATRONI_*` environment variables, which override the configuration file.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::tree::{Kind, Node};
 use super::{ignored_keys, yaml};
 use crate::config::value::scalar::parse_bool;
 
-/// The form in which a variable's text holds a value.
+/// The syntax of a variable's value.
 #[derive(Clone, Copy, PartialEq)]
 enum Shape {
     Text,
@@ -17,11 +17,11 @@ enum Shape {
     List,
     /// `{k: v}` or bare `k: v` (also `k: v, l: w`).
     Map,
-    /// The template of a line, or the list that lines of JSON have; its brackets may be left out.
+    /// A log line template, or the field list for JSON logs. The brackets of the list are optional.
     Format,
 }
 
-/// Variable (without the prefix) and the key it sets.
+/// Each variable, without the prefix, with the configuration key that it sets.
 const VARIABLES: &[(&str, &str, Shape)] = &[
     ("NAME", "name", Shape::Text),
     ("SCOPE", "scope", Shape::Text),
@@ -88,14 +88,14 @@ const VARIABLES: &[(&str, &str, Shape)] = &[
     ("RAFT_LEADER_FALLBACK_TIMEOUT", "raft.leader_fallback_timeout", Shape::Text),
 ];
 
-/// Users whose credentials may come from the environment, and libpq's keywords for them.
+/// Accounts whose credentials and libpq keywords may come from the environment.
 const USERS: [&str; 3] = ["superuser", "replication", "rewind"];
 
-/// The programs of `postgresql.bin_name`.
+/// The binaries in `postgresql.bin_name`.
 const PROGRAMS: [&str; 7] =
     ["pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "postgres", "pg_isready", "pg_rewind"];
 
-/// Lays every variable of `env` that Surus knows over `tree`; an empty one counts as unset.
+/// Applies every known variable in `env` to `tree`. An empty variable is treated as unset.
 pub fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
     for (suffix, path, shape) in VARIABLES {
         set(tree, env, suffix, path, *shape, report);
@@ -115,11 +115,11 @@ pub fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
     name_strangers(env, report);
 }
 
-/// Stores of Patroni's; all their variables begin so.
+/// Prefixes of the variables for Patroni's DCS types.
 const STORES: [&str; 7] =
     ["ETCD", "CONSUL", "ZOOKEEPER", "EXHIBITOR", "KUBERNETES", "CITUS", "DCS_"];
 
-/// Warns of variables that look like Surus's and have no effect.
+/// Warns about `PATRONI_*` variables that have no effect.
 fn name_strangers(env: &BTreeMap<String, String>, report: &Report) {
     let known: Vec<String> = known_names().collect();
     for (variable, value) in env {
@@ -192,7 +192,8 @@ fn node_of(text: &str, shape: Shape, source: &Arc<str>) -> Option<Node> {
     }
 }
 
-/// A map in which every key has a value: `{x}` is one for YAML, but is never meant as one.
+/// Returns true for a map in which every key has a value. `{x}` is a valid YAML map, but is never
+/// intended as one.
 fn is_full_map(node: &Node) -> bool {
     matches!(&node.kind, Kind::Map(entries) if entries.iter().all(|(_, value)| !value.is_null()))
 }
@@ -212,7 +213,8 @@ fn list(text: &str, source: &Arc<str>) -> Node {
     })
 }
 
-/// YAML of a variable. Its lines are left out: they mean nothing to the reader.
+/// Parses a variable as YAML. Line numbers are dropped, because they are meaningless for a
+/// variable.
 fn yaml(text: &str, source: &Arc<str>) -> Option<Node> {
     let node = yaml::parse(source, text, &Report::default()).ok()?;
     Some(Node::from_value(&node.value(), source))
@@ -248,7 +250,8 @@ mod tests {
         assert_eq!((value, faults), (expected, vec![]));
     }
 
-    /// With a slip in the table a node would take the key of another variable: an address, or a password.
+    /// A mistake in the table would store a value, such as an address or a password, under the
+    /// wrong key.
     #[test]
     fn each_variable_sets_the_key_of_its_name() {
         for (variable, ..) in VARIABLES {
@@ -261,7 +264,7 @@ mod tests {
                 keys.extend((key != "authentication").then(|| key.to_uppercase()));
                 place = inner;
             }
-            // Names of before.
+            // Legacy variable names.
             let own = variable.replace("DATEFMT", "DATEFORMAT");
             let own = own.replace("LOGL", "LOG_L").replace("LOGF", "LOG_F");
             assert_eq!(keys.join("_"), own);

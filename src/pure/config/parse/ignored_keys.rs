@@ -1,6 +1,6 @@
-//! Patroni's keys that Surus accepts and does not use, each with what happens instead.
+//! Lists the Patroni keys that Surus accepts but does not use, each with the behavior of Surus.
 
-/// Section, keys, what happens instead.
+/// Rows of section, keys and the behavior of Surus.
 const INSTEAD: &[(&str, &str, &str)] = &[
     ("", "thread_pool_size thread_stack_size", "it sizes its threads itself"),
     ("log", "traceback_level", "errors are sentences, without tracebacks"),
@@ -21,18 +21,18 @@ const INSTEAD: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// What `consul.register_service` did for clients, and what does it now.
+/// The warning for `consul.register_service`, which explains how to replace it.
 pub const REGISTERS_SERVICE: &str = "has no effect in Surus, and clients that look for primary.SCOPE.service.consul find \
     nobody any more: register the service with each node's Consul agent yourself, with a check of GET /primary (and a \
     second one, with GET /replica)";
 
-/// The keys of a section that have no effect.
+/// Returns the keys of a section that have no effect.
 pub fn keys(section: &str) -> impl Iterator<Item = &'static str> {
     let rows = INSTEAD.iter().filter(move |(at, ..)| *at == section);
     rows.flat_map(|(_, keys, _)| keys.split_whitespace())
 }
 
-/// The warning for one of them.
+/// Returns the warning for an unused key.
 pub fn told(section: &str, key: &str) -> String {
     let names = |keys: &str| keys.split_whitespace().any(|name| name == key);
     let row = INSTEAD.iter().find(|(at, keys, _)| *at == section && names(keys));

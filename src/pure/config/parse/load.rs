@@ -1,4 +1,4 @@
-//! From text and environment to a configuration, or to all faults in it.
+//! Loads a configuration from text and the environment, or returns all of its validation errors.
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,25 +15,26 @@ use crate::config::value::password_file;
 use crate::config::{Config, hba_check};
 use crate::postgres::slot;
 
-/// The result of reading a configuration: the value, if it is usable, and all faults and warnings.
+/// The result of loading a configuration: the value if it is usable, and all errors and warnings.
 #[derive(Debug, Default)]
 pub struct Reading {
-    /// Present exactly if there are no faults.
+    /// The configuration, present if and only if there are no errors.
     pub config: Option<Config>,
-    /// Faults, in the order of their places; any of them makes the configuration unusable.
+    /// Validation errors, sorted by location. Any error makes the configuration unusable.
     pub faults: Vec<Fault>,
-    /// Oddities that do no harm, in the order of their places.
+    /// Warnings, sorted by location.
     pub warnings: Vec<Fault>,
 }
 
-/// Reads one file's text with the environment laid over it. All faults come at once.
+/// Parses one file's text and applies the environment. Returns all validation errors together.
 pub fn load(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Config, Vec<Fault>> {
     let reading = read_parts(path, &[(path.display().to_string(), text.to_string())], env);
     reading.config.ok_or(reading.faults)
 }
 
-/// Reads several texts, later ones over earlier ones, with the environment over all. `path` is the
-/// file or directory that the operator named; each part carries its own name for messages.
+/// Parses and merges several texts. Later texts override earlier ones, and the environment
+/// overrides all. `path` is the file or directory that the operator specified. Each part has a name
+/// that is used in messages.
 pub fn read_parts(
     path: &Path,
     parts: &[(String, String)],
@@ -54,7 +55,8 @@ pub fn read_parts(
     Reading { config, faults, warnings }
 }
 
-/// These texts as one value, with the environment laid over them; `None`: one of them cannot be read.
+/// Returns the merged texts as one value with the environment applied, or `None` if a text cannot
+/// be parsed.
 pub fn whole(
     path: &Path,
     parts: &[(String, String)],
@@ -67,7 +69,7 @@ pub fn whole(
     Some(tree.value())
 }
 
-/// The keys that a client of the cluster reads, or the sections that hold them.
+/// The keys and sections that a client of the cluster reads.
 const CLIENT_KEYS: [&str; 8] = [
     "scope",
     "restapi.listen",
@@ -79,8 +81,8 @@ const CLIENT_KEYS: [&str; 8] = [
     "raft.partner_addrs",
 ];
 
-/// Reads what a client of the cluster needs, as [`read_parts`] does for a node. Keys may be missing,
-/// and are then empty; only what is written wrongly in the client's own keys is a fault.
+/// Loads the settings that a client of the cluster needs, as [`read_parts`] does for a node.
+/// Missing keys are left empty. Only invalid values of keys that the client reads are errors.
 pub fn read_for_client(
     path: &Path,
     parts: &[(String, String)],
@@ -103,10 +105,11 @@ pub fn read_for_client(
     Reading { config, faults, warnings: Vec::new() }
 }
 
-/// True for a fault in something that stands in the file and that a client reads.
+/// Returns true if `key` is present in the file and is read by a client.
 fn hinders_client(tree: &Node, key: &str) -> bool {
     let key = key.split('[').next().unwrap_or_default();
-    // Only the daemon may have to read it: over its socket, a client needs no password.
+    // A password file may be readable only by the daemon. A client needs no password on the
+    // daemon's socket.
     if key.ends_with("password_file") {
         return false;
     }
@@ -114,7 +117,8 @@ fn hinders_client(tree: &Node, key: &str) -> bool {
     is_read && (key.is_empty() || key.split('.').try_fold(tree, Node::get).is_some())
 }
 
-/// The place of `key` (a dotted path) in these texts; its section's place if it is absent.
+/// Returns the location of the dotted path `key` in these texts, or that of its section if the key
+/// is absent.
 pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
     let mut best: Option<(usize, Place)> = None;
     for (name, text) in parts {
@@ -133,13 +137,13 @@ pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
     best.map(|(_, place)| place)
 }
 
-/// The files that these texts name for passwords, as they are written there.
+/// Returns the password files that these texts refer to, with the paths as written.
 pub fn named_password_files(parts: &[(String, String)]) -> Vec<String> {
     let tree = merged(Path::new(""), parts, &Report::default());
     tree.map(password_file::named).unwrap_or_default()
 }
 
-/// All parts as one tree; absent when one of them cannot be read at all.
+/// Merges all parts into one tree. Returns `None` if a part cannot be parsed.
 fn merged(path: &Path, parts: &[(String, String)], report: &Report) -> Option<Node> {
     let whole: Arc<str> = Arc::from(path.display().to_string());
     let mut tree: Option<Node> = None;
@@ -210,7 +214,8 @@ fn refuses_commands(security: &Section) -> bool {
     security.word("remote_commands", &["accept", "refuse"]).is_some_and(|word| word == "refuse")
 }
 
-/// A section without keys may be a slip of the hand; without it the node is another one.
+/// Warns about an empty `postgresql` section. It may be a mistake, and it turns the node into a
+/// witness.
 fn name_witness(top: &Section) {
     if top.mentions("postgresql") && top.get("postgresql").is_none() {
         let message = "is empty, so this node is a witness without PostgreSQL; remove the key if \
@@ -230,7 +235,8 @@ fn raft(top: &Section) -> crate::config::Raft {
     daemon::raft(&section)
 }
 
-/// The node's name. Like Patroni, this takes `postgresql.name` where the top has none: Spilo writes it there.
+/// Returns the node's name. Like Patroni, this falls back to `postgresql.name`, which is where
+/// Spilo writes it.
 fn name(top: &Section, postgresql: &Section) -> String {
     let section = match (top.get("name"), postgresql.get("name")) {
         (None, Some(_)) => postgresql,

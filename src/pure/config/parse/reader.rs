@@ -1,6 +1,7 @@
-//! Reads typed values out of the tree and reports, with key and line, what has the wrong type.
+//! Reads typed values from the configuration tree, and reports type errors with their key and line.
 //!
-//! A reader never stops: a fault yields a default, so that one reading finds all faults.
+//! Reading never stops at an error. An invalid value yields a default, so that a single pass finds
+//! all errors.
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
@@ -10,13 +11,13 @@ use super::tree::{Kind, Node, join};
 use crate::config::value::scalar::{parse_bool, parse_int, python_truth};
 use crate::config::{HostPort, Secret};
 
-/// Bytes of a wrong word that a fault quotes at most.
+/// Maximum length in bytes of an invalid keyword that is quoted in an error.
 const WORD_SHOWN: usize = 40;
 
-/// One map of the configuration; an absent map reads as an empty one.
+/// One map of the configuration. An absent map behaves like an empty one.
 #[derive(Clone)]
 pub struct Section<'a> {
-    /// Dotted path; empty at the top.
+    /// Dotted path of the section. Empty at the top level.
     pub path: String,
     node: Option<&'a Node>,
     place: Place,
@@ -24,27 +25,28 @@ pub struct Section<'a> {
 }
 
 impl<'a> Section<'a> {
-    /// The whole tree.
+    /// Returns the top-level section.
     pub fn top(node: &'a Node, report: &'a Report) -> Section<'a> {
         Section::at(node, "", report)
     }
 
-    /// A part of a tree that stands at `path` of the whole.
+    /// Returns a section for the subtree located at `path`.
     pub fn at(node: &'a Node, path: &str, report: &'a Report) -> Section<'a> {
         Section { path: path.to_string(), node: Some(node), place: node.place.clone(), report }
     }
 
-    /// True when the section stands in the file at all.
+    /// Returns true if the section is present in the file.
     pub fn present(&self) -> bool {
         self.node.is_some()
     }
 
-    /// The entry `key`; null counts as absent.
+    /// Returns the entry `key`. Null is treated as absent.
     pub fn get(&self, key: &str) -> Option<&'a Node> {
         self.node?.get(key)
     }
 
-    /// As [`Section::get`]; an empty text counts as absent, too, as templates write what was not chosen.
+    /// Like [`Section::get`], but also treats an empty string as absent, because templates write
+    /// unset values that way.
     pub fn filled(&self, key: &str) -> Option<&'a Node> {
         let is_empty = |node: &&Node| match &node.kind {
             Kind::Scalar(Value::String(text)) => text.trim().is_empty(),
@@ -53,17 +55,17 @@ impl<'a> Section<'a> {
         self.get(key).filter(|node| !is_empty(node))
     }
 
-    /// True when something stands behind one of its keys.
+    /// Returns true if any key of the section has a non-empty value.
     pub fn has_values(&self) -> bool {
         self.entries().iter().any(|(key, _)| self.filled(key).is_some())
     }
 
-    /// True when `key` is written, even with nothing behind it.
+    /// Returns true if `key` is present, even without a value.
     pub fn mentions(&self, key: &str) -> bool {
         self.entries().iter().any(|(k, _)| k == key)
     }
 
-    /// All entries in file order.
+    /// Returns all entries in file order.
     pub fn entries(&self) -> &'a [(String, Node)] {
         match self.node.map(|n| &n.kind) {
             Some(Kind::Map(entries)) => entries,
@@ -71,7 +73,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// The map below `key`.
+    /// Returns the subsection under `key`.
     pub fn child(&self, key: &str) -> Section<'a> {
         let found = self.get(key);
         let node = found.filter(|n| matches!(n.kind, Kind::Map(_)));
@@ -82,17 +84,17 @@ impl<'a> Section<'a> {
         Section { path: join(&self.path, key), node, place, report: self.report }
     }
 
-    /// Reports a fault of `key` at its line, or at this section's line when it is absent.
+    /// Reports an error for `key` at its line, or at this section's line if the key is absent.
     pub fn fault(&self, key: &str, message: impl Into<String>) {
         self.report.fault(self.sentence(key, message.into()));
     }
 
-    /// Reports something odd about `key`.
+    /// Reports a warning for `key`.
     pub fn warn(&self, key: &str, message: impl Into<String>) {
         self.report.warn(self.sentence(key, message.into()));
     }
 
-    /// Reports, as a warning, what another reader found.
+    /// Reports a finding of another reader as a warning.
     pub fn pass_on(&self, warning: Fault) {
         self.report.warn(warning);
     }
@@ -108,7 +110,7 @@ impl<'a> Section<'a> {
         None
     }
 
-    /// Text; numbers count as the text they are written with.
+    /// Returns a string value. A number is converted to a string.
     pub fn text(&self, key: &str) -> Option<String> {
         let node = self.get(key)?;
         match &node.kind {
@@ -121,7 +123,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Text without which nothing works; `example` shows how to write it.
+    /// Returns a required string value. `example` is shown in the error if the value is missing.
     pub fn required_text(&self, key: &str, example: &str) -> String {
         let text = self.text(key);
         if self.get(key).is_none() || text.as_deref() == Some("") {
@@ -130,34 +132,37 @@ impl<'a> Section<'a> {
         text.unwrap_or_default()
     }
 
-    /// Text; an empty one counts as absent, as templates write what was not chosen.
+    /// Returns a string value. An empty string is treated as absent, because templates write unset
+    /// values that way.
     pub fn filled_text(&self, key: &str) -> Option<String> {
         self.text(key).filter(|text| !text.trim().is_empty())
     }
 
-    /// A secret; an empty one counts as absent, and blanks are part of it.
+    /// Returns a secret. An empty string is treated as absent, and whitespace is preserved.
     pub fn secret(&self, key: &str) -> Option<Secret> {
         self.text(key).filter(|text| !text.is_empty()).map(Secret)
     }
 
-    /// A path; an empty one counts as absent.
+    /// Returns a path. An empty string is treated as absent.
     pub fn filled_path(&self, key: &str) -> Option<PathBuf> {
         self.filled_text(key).map(PathBuf::from)
     }
 
-    /// A boolean in any of Patroni's spellings; an empty text counts as absent.
+    /// Returns a boolean in any spelling that Patroni accepts. An empty string is treated as
+    /// absent.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let node = self.filled(key)?;
         parse_bool(&node.value()).or_else(|| self.wrong(key, node, "true or false"))
     }
 
-    /// Truth by Python's rules, which Patroni applies to flags that its scripts may get too.
+    /// Returns the truth value by Python's rules, which Patroni applies to flags that it may also
+    /// pass to scripts.
     pub fn truthy(&self, key: &str) -> bool {
         self.get(key).is_some_and(|node| python_truth(&node.value()))
     }
 
-    /// A whole number of at least `min`, in `base` units if a unit may follow; an empty text counts as
-    /// absent.
+    /// Returns an integer of at least `min`. If `base` is given, the value may have a unit and is
+    /// converted to `base`. An empty string is treated as absent.
     pub fn integer(&self, key: &str, base: Option<&str>, min: i64) -> Option<i64> {
         let node = self.filled(key)?;
         match parse_int(&node.value(), base) {
@@ -170,19 +175,20 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// One word of a few; any case. An empty one counts as absent.
+    /// Returns one of the `allowed` keywords, matched case-insensitively. An empty string is
+    /// treated as absent.
     pub fn word(&self, key: &str, allowed: &[&str]) -> Option<String> {
         let text = self.filled_text(key)?;
         let found = allowed.iter().find(|word| word.eq_ignore_ascii_case(&text));
         if found.is_none() {
-            // An open quote swallows whatever follows it, secrets included.
+            // An unterminated quote absorbs the following text, which may include secrets.
             let is = if text.len() > WORD_SHOWN { "a long text" } else { &format!("`{text}`") };
             self.fault(key, format!("must be one of {}, but is {is}", allowed.join(", ")));
         }
         found.map(|word| word.to_string())
     }
 
-    /// A list of texts, also written `a,b`.
+    /// Returns a list of strings, which may also be written as `a,b`.
     pub fn texts(&self, key: &str) -> Option<Vec<String>> {
         let node = self.get(key)?;
         if let Kind::Scalar(Value::String(text)) = &node.kind {
@@ -192,8 +198,8 @@ impl<'a> Section<'a> {
         self.lines(key)
     }
 
-    /// A list of texts, each taken whole; an empty text counts as absent. An entry of which only a comment
-    /// is left is none.
+    /// Returns a list of strings without splitting at commas. An empty string is treated as absent.
+    /// An item that consists only of a comment is skipped.
     pub fn lines(&self, key: &str) -> Option<Vec<String>> {
         let node = self.filled(key)?;
         let Kind::List(items) = &node.kind else {
@@ -215,7 +221,7 @@ impl<'a> Section<'a> {
         Some(lines)
     }
 
-    /// The maps of a list, each as a section of its own.
+    /// Returns the maps in a list, each as a section.
     pub fn items(&self, key: &str) -> Vec<Section<'a>> {
         let Some(node) = self.get(key) else { return Vec::new() };
         let Kind::List(items) = &node.kind else {
@@ -226,7 +232,7 @@ impl<'a> Section<'a> {
         numbered.map(|(index, item)| Section::at(item, &path(index), self.report)).collect()
     }
 
-    /// A map as plain values; an empty text counts as absent.
+    /// Returns a map as plain values. An empty string is treated as absent.
     pub fn map(&self, key: &str) -> Option<Map<String, Value>> {
         let node = self.filled(key)?;
         match node.value() {
@@ -235,27 +241,28 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// `HOST:PORT`, `[IPv6]:PORT` or `HOST` with the default port; an empty one counts as absent.
+    /// Parses `HOST:PORT`, `[IPv6]:PORT`, or `HOST` with the default port. An empty string is
+    /// treated as absent.
     pub fn address(&self, key: &str, port_default: u16) -> Option<HostPort> {
         let text = self.filled_text(key)?;
         self.parsed_address(key, &text, port_default)
     }
 
-    /// As `address`, of a place to listen on: without a host it is every address of this machine,
-    /// `*`.
+    /// Like `address`, but for a listen address. An omitted host means all addresses of this
+    /// machine, `*`.
     pub fn listening_address(&self, key: &str, port_default: u16) -> Option<HostPort> {
         let text = self.filled_text(key)?;
         self.parsed_listening(key, &text, port_default)
     }
 
-    /// As `listening_address`, of a text that came from `key`.
+    /// Like `listening_address`, but parses `text`, which came from `key`.
     pub fn parsed_listening(&self, key: &str, text: &str, port_default: u16) -> Option<HostPort> {
         let everywhere = text.trim().starts_with(':') && !text.trim().starts_with("::");
         let text: &str = if everywhere { &format!("*{}", text.trim()) } else { text };
         self.parsed_address(key, text, port_default)
     }
 
-    /// As `address`, of a text that came from `key`.
+    /// Like `address`, but parses `text`, which came from `key`.
     pub fn parsed_address(&self, key: &str, text: &str, port_default: u16) -> Option<HostPort> {
         let parsed = HostPort::parse(text, port_default).ok().filter(|_| !is_port_alone(text));
         if parsed.is_none() {
@@ -266,7 +273,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// `8008` would be taken for the name of a host.
+/// Returns true for a bare port such as `8008`, which would otherwise be parsed as a host name.
 fn is_port_alone(text: &str) -> bool {
     let text = text.trim();
     (2..=5).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -276,7 +283,7 @@ fn unit_hint(base: Option<&str>) -> String {
     base.map(|unit| format!(" (of {unit}, or with its unit)")).unwrap_or_default()
 }
 
-/// A value in a few words that never show a secret.
+/// Describes the type of a value without revealing its content, which may be secret.
 fn describe(node: &Node) -> &'static str {
     match &node.kind {
         Kind::Scalar(Value::Null) => "empty",

@@ -1,16 +1,17 @@
-//! A configuration as a tree in which every value has the place where it was written.
+//! Represents a configuration as a tree in which every value records its source location.
 //!
-//! Files come from `yaml`; a dynamic configuration, which is JSON, becomes the same tree.
+//! Files are parsed by `yaml`. The dynamic configuration, which is JSON, is converted to the same
+//! tree.
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use super::diagnostics::Place;
 
-/// A value and its place.
+/// A value and its source location.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
-    /// The file or variable that it was read from, with its line.
+    /// The file and line, or the environment variable, that the value came from.
     pub place: Place,
     /// The value itself.
     pub kind: Kind,
@@ -19,15 +20,15 @@ pub struct Node {
 /// The content of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Kind {
-    /// Null, boolean, number or text.
+    /// Null, boolean, number or string.
     Scalar(Value),
     List(Vec<Node>),
-    /// In file order; keys occur once.
+    /// Entries in file order, with unique keys.
     Map(Vec<(String, Node)>),
 }
 
 impl Node {
-    /// A tree without lines, from JSON.
+    /// Builds a tree from JSON, without line numbers.
     pub fn from_value(value: &Value, source: &Arc<str>) -> Node {
         let kind = match value {
             Value::Array(items) => {
@@ -41,7 +42,7 @@ impl Node {
         Node { place: Place::new(source, None), kind }
     }
 
-    /// The value without its places.
+    /// Returns the value without locations.
     pub fn value(&self) -> Value {
         match &self.kind {
             Kind::Scalar(value) => value.clone(),
@@ -53,24 +54,24 @@ impl Node {
         }
     }
 
-    /// Null, which Patroni treats like an absent key.
+    /// Returns true for null, which Patroni treats like an absent key.
     pub fn is_null(&self) -> bool {
         self.kind == Kind::Scalar(Value::Null)
     }
 
-    /// The entry `key` of a map; absent when null or when this is no map.
+    /// Returns the entry `key` of a map, or `None` if the entry is null or this node is not a map.
     pub fn get(&self, key: &str) -> Option<&Node> {
         let Kind::Map(entries) = &self.kind else { return None };
         entries.iter().find(|(k, _)| k == key).map(|(_, node)| node).filter(|n| !n.is_null())
     }
 
-    /// As [`Node::get`], to change it.
+    /// Like [`Node::get`], but returns a mutable reference.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
         entries.iter_mut().find(|(k, _)| k == key).map(|(_, node)| node).filter(|n| !n.is_null())
     }
 
-    /// Puts `node` at a path of keys, making maps on the way.
+    /// Stores `node` at a path of keys, creating intermediate maps as needed.
     pub fn set(&mut self, path: &[&str], node: Node) {
         let Some((first, rest)) = path.split_first() else {
             *self = node;
@@ -88,7 +89,7 @@ impl Node {
         entries[index].1.set(rest, node);
     }
 
-    /// Lays `other` over this tree: maps merge, anything else is replaced.
+    /// Merges `other` into this tree. Maps are merged recursively, and any other value is replaced.
     pub fn merge(&mut self, other: Node) {
         match (&mut self.kind, other.kind) {
             (Kind::Map(mine), Kind::Map(theirs)) => {
@@ -107,7 +108,7 @@ impl Node {
     }
 }
 
-/// `a.b` from `a` and `b`.
+/// Joins `a` and `b` into `a.b`.
 pub fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }
 }

@@ -1,5 +1,5 @@
-//! Keys without effect: misspelt ones get the nearest known name, Patroni's that Surus has no use
-//! for are named once.
+//! Warns about configuration keys that have no effect. A misspelled key gets a suggestion of the
+//! nearest known key, and a Patroni key that Surus does not use is reported once.
 use super::diagnostics::{Fault, Report};
 use super::ignored_keys;
 use super::reader::Section;
@@ -9,18 +9,18 @@ use crate::config::section::postgresql_parse::FROM_LOCAL;
 use crate::config::value::scalar::python_truth;
 use crate::postgres::guc::managed::is_from_local;
 
-/// The use of a known key.
+/// How a known key is used.
 #[derive(Clone, Copy, PartialEq)]
 enum Use {
-    /// Read; a map below it has its own rows.
+    /// The key is read, and a map below it has separate rows in the table.
     Read,
-    /// Read; any key below it is the operator's.
+    /// The key is read, and any key below it is allowed.
     Open,
-    /// Patroni's, accepted, without effect: [`unused`].
+    /// A Patroni key that is accepted but has no effect. See [`unused`].
     Unused,
 }
 
-/// Stores and extensions of Patroni's that Surus does not use.
+/// Patroni's DCS types and extensions, which Surus does not use.
 const STORES: [&str; 8] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "citus", "mpp"];
 
@@ -83,7 +83,7 @@ const ROWS: &[(&str, Use, &str)] = &[
     ("security", Use::Read, "remote_commands"),
 ];
 
-/// The keys of `postgresql` that count in the dynamic configuration.
+/// The keys of `postgresql` that are valid in the dynamic configuration.
 const DYNAMIC: [&str; 13] = [
     "parameters",
     "pg_hba",
@@ -100,11 +100,11 @@ const DYNAMIC: [&str; 13] = [
     "pg_ctl_timeout",
 ];
 
-/// Warns of every key below `postgresql` of the dynamic configuration that no node reads, by the
-/// same table as the file's.
+/// Warns about every key under `postgresql` in the dynamic configuration that no node reads. Uses
+/// the same table as the check of the local file.
 pub fn check_dynamic(postgresql: &Section) {
     if postgresql.entries().is_empty() {
-        return; // the table below is not built for nothing
+        return; // avoids building the table below
     }
     let known = names("postgresql");
     for (key, node) in postgresql.entries() {
@@ -134,7 +134,7 @@ pub fn check_dynamic(postgresql: &Section) {
 
 const LOCAL: &str = "belongs into each node's own file and is ignored here; remove it";
 
-/// Warns of every key of `tree` that has no effect.
+/// Warns about every key in `tree` that has no effect.
 pub fn check(tree: &Node, report: &Report) {
     walk(tree, "", report);
 }
@@ -165,7 +165,8 @@ fn walk(node: &Node, path: &str, report: &Report) {
     }
 }
 
-/// Clients may depend on a store that the cluster itself does without.
+/// Warns about `consul.register_service`, because clients may depend on Consul even though the
+/// cluster no longer does.
 fn name_lost_service(path: &str, store: &Node, report: &Report) {
     let key = "register_service";
     if let Some(node) = store.get(key).filter(|node| path == "consul" && truth(node)) {
@@ -177,7 +178,7 @@ fn truth(node: &Node) -> bool {
     python_truth(&node.value())
 }
 
-/// A section of a custom method has a name of the operator's choice.
+/// Returns true for the section of a custom method, whose name the operator chooses.
 fn is_users_own(path: &str, node: &Node) -> bool {
     matches!(path, "bootstrap" | "postgresql") && node.get("command").is_some()
 }
@@ -202,7 +203,7 @@ fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
     }
 }
 
-/// As [`sentence`], of a key at the top of a configuration: it may stand a level too high.
+/// Returns the warning for an unknown top-level key, which may belong one level deeper.
 pub fn at_the_top<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
     if DYNAMIC.contains(&without_role(key)) {
         return "has no effect here; put it below `postgresql`".to_string();
@@ -210,12 +211,12 @@ pub fn at_the_top<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String
     sentence(key, known)
 }
 
-/// The warning of a key that is none of the `known` ones, with the nearest of them.
+/// Returns the warning for a key that is not in `known`, suggesting the nearest known key.
 pub fn sentence<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
     nearest(key, known, "remove it")
 }
 
-/// The same, with the `remedy` where none of them is near.
+/// Returns the warning for an unknown key, with `remedy` as the advice if no known key is similar.
 fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) -> String {
     let scored = known.map(|name| (strsim::jaro_winkler(key, name), name));
     let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.8);
@@ -248,7 +249,8 @@ mod tests {
         assert_eq!(found, expected);
     }
 
-    /// Operators who removed them went without. Source: patroni/patroni#1147, patroni/patroni#1703.
+    /// An operator who is advised to remove such a key would lose the setting. Source:
+    /// patroni/patroni#1147, patroni/patroni#1703.
     #[test]
     fn a_key_that_stands_a_level_too_high_is_sent_to_its_place() {
         let text = "pg_hba: [x]\npostgresql: {max_connections: 9}\nwatchdog: {xyzzy: 1}\n";

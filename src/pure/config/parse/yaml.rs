@@ -1,7 +1,7 @@
-//! YAML as a tree in which every value has the place where it was written.
+//! Parses YAML into a tree in which every value records its source location.
 //!
-//! Patroni's reader takes YAML 1.1 (`on` is true, `0755` is octal where a number is wanted, the
-//! last of two equal keys wins), so this one does too.
+//! Like Patroni's parser, this follows YAML 1.1: `on` is true, `0755` is octal where a number is
+//! expected, and the last of two duplicate keys wins.
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::diagnostics::{Fault, Place, Report};
 use super::tree::{Kind, Node, join};
 use crate::problem::Problem;
 
-/// Reads one YAML text. `Err` when it is not YAML; doubled keys are warnings.
+/// Parses one YAML text. Returns an error for invalid YAML. Duplicate keys cause warnings.
 pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fault> {
     let whole = Place::new(source, None);
     if text.trim().is_empty() {
@@ -37,7 +37,7 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
             let line = error.location().and_then(|at| usize::try_from(at.line()).ok());
             let text = error.to_string();
             let first = text.lines().next().unwrap_or_default();
-            // What follows is for programmers.
+            // The rest of the parser's message is addressed to programmers.
             let said = first.split("; use ").next().unwrap_or_default();
             Err(Fault::new(
                 &Place::new(source, line.filter(|n| *n > 0)),
@@ -48,11 +48,11 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
     }
 }
 
-/// One YAML text as a value, read as the file is: numbers that begin with a zero stay as written.
-/// An empty one is null.
+/// Parses one YAML text into a value by the same rules as the configuration file, so numbers with a
+/// leading zero stay as written. An empty text yields null.
 ///
 /// # Errors
-/// It is not YAML.
+/// Returns an error if the text is not valid YAML.
 pub fn value(text: &str) -> Result<Value, Problem> {
     if text.trim().is_empty() {
         return Ok(Value::Null);
@@ -64,7 +64,7 @@ pub fn value(text: &str) -> Result<Value, Problem> {
 
 type RawPair = (Spanned<String>, Spanned<Raw>);
 
-/// Turns the parser's spans into places, and scalars into what Patroni's reader makes of them.
+/// Converts the parser's spans into locations, and interprets scalars as Patroni's parser does.
 struct Placer<'a> {
     source: &'a Arc<str>,
     text: &'a str,
@@ -86,7 +86,8 @@ impl Placer<'_> {
         Node { place: Place::new(self.source, line_of(&raw.referenced)), kind }
     }
 
-    /// The entries of a map, each at the line of its key; the last of equal keys counts.
+    /// Returns the entries of a map, each located at the line of its key. The last of several
+    /// duplicate keys wins.
     fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Vec<(String, Node)> {
         let mut entries: Vec<(String, Node)> = Vec::new();
         for (key, value) in pairs {
@@ -110,7 +111,8 @@ impl Placer<'_> {
         entries
     }
 
-    /// Reports a value that is another one than was written: a password would be wrong, or none.
+    /// Reports a value that differs from the written text, which would make a password wrong or
+    /// empty.
     fn check(&self, key: &Location, node: &Node, path: &str) {
         let Kind::Scalar(value) = &node.kind else { return };
         let is_tag = |text: &str| text.starts_with('!') && !text.starts_with("!!");
@@ -126,7 +128,8 @@ impl Placer<'_> {
         }
     }
 
-    /// Reports a password or a name that YAML takes for a number and alters: `1.10` is `1.1`, as in Patroni.
+    /// Reports a password or name that YAML parses as a number and thereby alters. For example,
+    /// `1.10` becomes `1.1`, as in Patroni.
     fn check_number(&self, written: &str, node: &Node, path: &str) {
         let Kind::Scalar(Value::Number(number)) = &node.kind else { return };
         let is_text = path.contains("password") || path.ends_with("name") || path == "scope";
@@ -136,8 +139,8 @@ impl Placer<'_> {
         }
     }
 
-    /// Reports a password that YAML takes for a comment or an anchor, or of which it takes the end so. A comment that is
-    /// meant as one begins with a blank.
+    /// Reports a password that YAML parses wholly or partly as a comment or an anchor. An intended
+    /// comment is assumed to have a space after the `#`.
     fn check_cut(&self, key: &Location, node: &Node, path: &str) {
         let left: &str = match &node.kind {
             Kind::Scalar(Value::Null) => "",
@@ -159,14 +162,14 @@ impl Placer<'_> {
         }
     }
 
-    /// The text behind a key and its colon.
+    /// Returns the source text after a key and its colon.
     fn behind(&self, key: &Location) -> Option<&str> {
         let start = usize::try_from(key.span().byte_offset()?).ok()?;
         let (_, value) = self.text.get(start..)?.split_once(':')?;
         Some(value.trim_start_matches([' ', '\t']))
     }
 
-    /// The spelling of a scalar in the text.
+    /// Returns the source text of a scalar.
     fn spelling(&self, at: &Location) -> Option<&str> {
         let start = usize::try_from(at.span().byte_offset()?).ok()?;
         let length = usize::try_from(at.span().byte_len()?).ok()?;
@@ -178,9 +181,9 @@ fn line_of(at: &Location) -> Option<usize> {
     usize::try_from(at.line()).ok().filter(|line| *line > 0)
 }
 
-/// Takes back what the parser reads as more than Patroni's does: `y` and `n`, `0o17`, `1e3` and
-/// `1.5e3` are words there. Digits behind a zero stay as written, so that a password keeps its
-/// zeros; a reader that wants a number of them reads it as octal.
+/// Converts back to strings the scalars that this parser interprets but Patroni's does not: `y`,
+/// `n`, `0o17`, `1e3` and `1.5e3`. Digits with a leading zero also stay as written, so that a
+/// password keeps its zeros. Code that needs a number parses them as octal.
 fn as_yaml_1_1(value: Value, spelling: Option<&str>) -> Value {
     let Some(word) = spelling.map(str::trim).filter(|word| !word.is_empty()) else { return value };
     let exponent = word.to_lowercase().split_once('e').map(|(_, power)| power.to_string());
@@ -198,10 +201,11 @@ fn as_yaml_1_1(value: Value, spelling: Option<&str>) -> Value {
     if is_word { Value::from(word) } else { value }
 }
 
-/// The parser's output, before places are worked out.
+/// The parser's output before locations are resolved.
 enum Raw {
     Scalar(Value),
-    /// `.inf`, or a number too large for any: a word for Patroni's reader, as `12e345` in a password.
+    /// `.inf`, or a number that overflows. Patroni's parser treats it as a string, such as the
+    /// password `12e345`.
     Infinite,
     List(Vec<Spanned<Raw>>),
     Map(Vec<RawPair>),

@@ -45,7 +45,7 @@ fn a_reload_says_per_key_what_becomes_of_it() {
     );
 }
 
-/// A change of one of them stops nothing.
+/// Changing any of these keys stops nothing.
 #[test]
 fn what_a_reload_can_bring_into_force_waits_for_no_restart() {
     for (line, key) in [
@@ -83,7 +83,8 @@ fn what_waits_for_a_restart_of_surus_keeps_its_old_value() {
     assert_eq!(change.to_string(), "needs a restart of Surus: postgresql");
 }
 
-/// Part of the daemon would go by it: the others would look for a node where it does not listen yet.
+/// Otherwise part of the daemon would use the new value, and peers could look for the node at an
+/// address on which it does not listen yet.
 #[test]
 fn nothing_that_waits_for_a_restart_of_surus_is_new() {
     for (from, to, key) in [

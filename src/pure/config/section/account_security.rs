@@ -6,8 +6,8 @@ use crate::postgres::connection_security::{
     Unusable, not_implemented, refused_in_own_sessions, rejected_by_libpq, requires_channel_binding,
 };
 
-/// Refuses the libpq restrictions that no connection of the account would enforce. As unknown keys
-/// they would only draw a warning.
+/// Rejects libpq restrictions that no connection of the account would enforce. As unknown keys they
+/// would only cause a warning.
 pub(crate) fn check_restrictions(account: &Section) {
     for (key, node) in account.entries().iter().filter(|(_, node)| !node.is_null()) {
         if let Some(Unusable { keyword, reason }) =
@@ -18,7 +18,7 @@ pub(crate) fn check_restrictions(account: &Section) {
     }
 }
 
-/// Refuses the settings with which the daemon cannot connect to its own server.
+/// Rejects settings with which the daemon cannot connect to the local server.
 pub(crate) fn check_superuser(account: &Section, user: &PgUser, uses_unix_socket: bool) {
     if let Some(Unusable { keyword, reason }) = refused_in_own_sessions(&user.options) {
         account.fault(keyword, reason);
@@ -29,7 +29,7 @@ pub(crate) fn check_superuser(account: &Section, user: &PgUser, uses_unix_socket
     }
 }
 
-/// Warns of the settings with which libpq itself will refuse every connection of the account.
+/// Warns about settings with which libpq will reject every connection of the account.
 pub(crate) fn check_libpq_account(account: &Section, user: &PgUser) {
     if let Some(Unusable { keyword, reason }) = rejected_by_libpq(&user.options) {
         account.warn(keyword, format!("{reason}; until then this account cannot connect"));
@@ -42,7 +42,7 @@ mod tests {
 
     use crate::config::{Fault, read_parts};
 
-    /// Returns the faults and the warnings of a file that has these settings for one account.
+    /// Returns the errors and the warnings for a file that has these settings for one account.
     fn check(account: &str, settings: &str, uses_unix_socket: bool) -> (String, String) {
         let accounts = ["superuser", "replication", "rewind"].map(|name| {
             format!("{name}: {{username: u, {}}}", if name == account { settings } else { "" })

@@ -1,4 +1,5 @@
-//! Section `bootstrap` as values: how the first data of a cluster comes about.
+//! Defines the typed `bootstrap` section, which describes how the initial data of a cluster is
+//! created.
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -7,26 +8,26 @@ use crate::config::CommandOption;
 /// Section `bootstrap`: the creation of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Bootstrap {
-    /// Patroni's `bootstrap.dcs`: the first dynamic configuration.
+    /// Patroni's `bootstrap.dcs`: the initial dynamic configuration.
     pub dcs: Value,
-    /// Further options of initdb, in file order.
+    /// Additional initdb options, in file order.
     pub initdb: Vec<CommandOption>,
-    /// Lines of the first pg_hba.conf; empty: initdb's own.
+    /// Lines of the initial pg_hba.conf. If empty, the file from initdb is used.
     pub pg_hba: Vec<String>,
-    /// Command that runs once in the new cluster: `post_bootstrap`, else `post_init`. `None`: none.
+    /// Command that runs once in the new cluster: `post_bootstrap`, or else `post_init`.
     pub post_bootstrap: Option<String>,
-    /// The methods in the order in which they are tried; never empty in a file that was read.
+    /// The methods in the order in which they are tried. Never empty in a loaded configuration.
     pub methods: Vec<CreateMethod>,
-    /// Seconds that a custom method may take; Surus's own key. `None`: as long as it takes.
+    /// Timeout in seconds for a custom method (a Surus extension). `None` means no timeout.
     pub method_timeout_s: Option<u64>,
-    /// Seconds that the recovery of a restored cluster may take; `None`: as long as it takes.
+    /// Timeout in seconds for the recovery of a restored cluster. `None` means no timeout.
     pub recovery_timeout_s: Option<u64>,
-    /// Seconds that `post_bootstrap` may take; `None`: as long as it takes.
+    /// Timeout in seconds for `post_bootstrap`. `None` means no timeout.
     pub post_bootstrap_timeout_s: Option<u64>,
 }
 
 impl Bootstrap {
-    /// The custom method of this name; none is initdb.
+    /// Returns the custom method with this name. Returns `None` for initdb.
     pub fn custom(&self, name: &str) -> Option<&CustomMethod> {
         self.methods.iter().find_map(|method| match method {
             CreateMethod::Custom(method) if method.name == name => Some(method),
@@ -35,7 +36,7 @@ impl Bootstrap {
     }
 }
 
-/// A method that produces the first data of a cluster.
+/// A method that creates the initial data of a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CreateMethod {
@@ -44,7 +45,7 @@ pub enum CreateMethod {
 }
 
 impl CreateMethod {
-    /// As the file names it.
+    /// Returns the method's name as written in the configuration.
     pub fn name(&self) -> &str {
         match self {
             CreateMethod::Initdb => "initdb",
@@ -53,19 +54,19 @@ impl CreateMethod {
     }
 }
 
-/// A custom bootstrap method: a program that fills the data directory.
+/// A custom bootstrap method: a command that populates the data directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct CustomMethod {
-    /// Name of its section.
+    /// Name of the method's section.
     pub name: String,
-    /// Command line, to be split as a shell would.
+    /// The command line, which is split by shell rules.
     pub command: String,
-    /// The program gets neither `--scope` nor `--datadir`.
+    /// Whether `--scope` and `--datadir` are omitted from the arguments.
     pub no_params: bool,
-    /// The recovery settings that the program leaves behind are kept.
+    /// Whether to keep the recovery settings that the command writes.
     pub keep_existing_recovery_conf: bool,
-    /// Settings of the recovery that follows; `None`: no recovery is configured.
+    /// Settings for the subsequent recovery. If `None`, no recovery is configured.
     pub recovery_conf: Option<Map<String, Value>>,
-    /// Further keys, in file order, rendered as Patroni renders them.
+    /// Additional keys in file order, formatted as Patroni formats them.
     pub extra: Vec<(String, String)>,
 }

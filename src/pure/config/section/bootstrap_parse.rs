@@ -1,4 +1,4 @@
-//! The `bootstrap` section: the creation of a cluster. It counts once and never again.
+//! Parses the `bootstrap` section, which applies only once, when the cluster is created.
 use serde_json::{Map, Value};
 
 use super::postgresql_parse::{command, is_map};
@@ -15,7 +15,7 @@ fn seconds(section: &Section, key: &str) -> Option<u64> {
     section.integer(key, None, 1).and_then(|seconds| u64::try_from(seconds).ok())
 }
 
-/// Keys of a custom method that are Surus's to read; its program does not get them.
+/// Keys of a custom method that Surus interprets and does not pass to the method's command.
 const METHOD_KEYS: [&str; 6] =
     ["command", "no_params", "keep_existing_recovery_conf", "recovery_conf", "scope", "datadir"];
 
@@ -45,8 +45,8 @@ pub(crate) fn read(section: &Section) -> Bootstrap {
     }
 }
 
-/// A line that PostgreSQL cannot read is no fault: the cluster may have been created long ago. A new one would not
-/// start with it.
+/// Returns the `pg_hba` lines. A line that PostgreSQL cannot parse is only a warning, because the
+/// cluster may have been created long ago. A new cluster would not start with it.
 fn pg_hba(section: &Section) -> Vec<String> {
     let lines = section.lines("pg_hba").unwrap_or_default();
     if let Some(line) = unreadable(&lines).first() {
@@ -56,7 +56,8 @@ fn pg_hba(section: &Section) -> Vec<String> {
     lines
 }
 
-/// `methods`, Surus's own ordered list, else Patroni's `method`, else initdb.
+/// Returns the bootstrap methods: the ordered list `methods` (a Surus extension), otherwise
+/// Patroni's `method`, otherwise initdb.
 fn methods(section: &Section) -> Vec<CreateMethod> {
     if !section.mentions("methods") {
         let name = section.text("method").unwrap_or_else(|| String::from("initdb"));
@@ -77,8 +78,8 @@ fn methods(section: &Section) -> Vec<CreateMethod> {
     names.iter().filter_map(|name| method(section, "methods", name)).collect()
 }
 
-/// A method that is named must work: falling back to initdb would make an empty cluster of what
-/// was meant to be restored.
+/// Parses one method. An unusable method is an error, because falling back to initdb would create
+/// an empty cluster instead of the intended restore.
 fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     if name == "initdb" {
         return Some(CreateMethod::Initdb);
@@ -114,8 +115,8 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     }))
 }
 
-/// Faults of recovery settings that would end the new cluster before it began, or contradict each
-/// other.
+/// Reports recovery settings that conflict with each other or would shut the new cluster down
+/// before it starts.
 fn check_recovery(own: &Section, conf: &Map<String, Value>) {
     let (parameters, _) = target_parameters(conf);
     if target_action(&parameters) == "shutdown" {

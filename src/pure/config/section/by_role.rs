@@ -1,5 +1,5 @@
-//! Settings of PostgreSQL that count in one role only: `parameters_primary`, `pg_hba_replica` and
-//! their like.
+//! Handles PostgreSQL settings that apply to one role only, such as `parameters_primary` and
+//! `pg_hba_replica`.
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -8,33 +8,34 @@ use crate::config::parse::reader::Section;
 use crate::postgres::guc::managed::is_owned;
 use crate::postgres::state::Role;
 
-/// Settings that count while PostgreSQL has one certain role.
+/// Settings that apply while PostgreSQL has a particular role.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct RoleSettings {
-    /// They lie over `parameters`; empty: none.
+    /// Parameters that override the common `parameters`.
     pub parameters: Map<String, Value>,
-    /// Lines of pg_hba.conf in place of `pg_hba`; `None`: that counts.
+    /// Lines of pg_hba.conf that replace the common `pg_hba`, if set.
     pub pg_hba: Option<Vec<String>>,
-    /// Lines of pg_ident.conf in place of `pg_ident`; `None`: that counts.
+    /// Lines of pg_ident.conf that replace the common `pg_ident`, if set.
     pub pg_ident: Option<Vec<String>>,
 }
 
 const KEYS: [&str; 3] = ["parameters", "pg_hba", "pg_ident"];
 const SUFFIXES: [&str; 3] = ["_primary", "_replica", "_standby_leader"];
 
-/// `pg_hba` of `pg_hba_replica`: a key for one role is judged as the one for all of them.
+/// Strips the role suffix from a key, for example `pg_hba_replica` to `pg_hba`. A role-specific key
+/// is validated like the common key.
 pub fn without_role(key: &str) -> &str {
     let bare = SUFFIXES.iter().find_map(|suffix| key.strip_suffix(suffix));
     bare.filter(|bare| KEYS.contains(bare)).unwrap_or(key)
 }
 
-/// True for `parameters` and the same for one role.
+/// Returns true for `parameters` and its role-specific variants.
 pub fn holds_parameters(key: &str) -> bool {
     without_role(key) == "parameters"
 }
 
-/// The settings whose keys end in `_SUFFIX`. An empty one is none, as Patroni has it for
-/// parameters.
+/// Parses the settings whose keys end in `_SUFFIX`. An empty value is treated as absent, as Patroni
+/// does for parameters.
 pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
     if section.entries().is_empty() {
         return RoleSettings::default();
@@ -54,7 +55,8 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
 }
 
 impl RoleSettings {
-    /// One node's own over those of all nodes, each key as a whole.
+    /// Returns this node's settings merged over the cluster-wide settings. Each key is replaced as
+    /// a whole.
     pub(crate) fn over(&self, all: &RoleSettings) -> RoleSettings {
         let own = !self.parameters.is_empty();
         RoleSettings {
@@ -66,7 +68,7 @@ impl RoleSettings {
 }
 
 impl PostgresSettings {
-    /// The value of a parameter, which may be written in any case, as in postgresql.conf.
+    /// Returns the value of a parameter. Names are case-insensitive, as in postgresql.conf.
     pub fn parameter(&self, wanted: &str) -> Option<&Value> {
         let mut all = self.parameters.iter();
         all.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
@@ -81,7 +83,7 @@ impl PostgresSettings {
         }
     }
 
-    /// The settings in force while PostgreSQL has this role.
+    /// Returns the effective settings for PostgreSQL in this role.
     pub fn in_role(mut self, role: Role) -> PostgresSettings {
         let own = self.of_role(role).0.clone();
         for (name, value) in &own.parameters {
@@ -93,7 +95,7 @@ impl PostgresSettings {
         self
     }
 
-    /// True when another role may mean other settings.
+    /// Returns true if any role-specific settings exist.
     pub fn depend_on_role(&self) -> bool {
         let all = [&self.for_primary, &self.for_replica, &self.for_standby_leader];
         all.into_iter().any(|own| *own != RoleSettings::default())

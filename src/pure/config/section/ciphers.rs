@@ -1,11 +1,14 @@
-//! `restapi.ciphers`: a list in OpenSSL's notation, and the cipher suites that it leaves of Surus's.
+//! Parses `restapi.ciphers`, a cipher list in OpenSSL notation, and selects from the cipher suites
+//! that Surus supports.
 //!
-//! As with OpenSSL the list is about TLS 1.2. The suites of TLS 1.3 all count, unless it names some of them.
+//! As in OpenSSL, the list applies to TLS 1.2. All TLS 1.3 suites are enabled unless the list names
+//! some of them.
 use std::collections::BTreeSet;
 
 use crate::config::parse::reader::Section;
 
-/// Number in the registry of TLS, OpenSSL's name, and words that select it beside [`COMMON`].
+/// The IANA number, the OpenSSL name, and the keywords that select the suite in addition to
+/// [`COMMON`].
 type Suite = (u16, &'static str, &'static str);
 
 const TLS12: [Suite; 6] = [
@@ -22,10 +25,11 @@ const TLS13: [Suite; 3] = [
     (0x1303, "TLS_CHACHA20_POLY1305_SHA256", ""),
 ];
 
-/// Words that select each suite of TLS 1.2.
+/// Keywords that select every TLS 1.2 suite.
 const COMMON: &str = "ALL DEFAULT HIGH TLSv1.2 ECDH ECDHE EECDH kECDHE kEECDH";
 
-/// The suites that the key leaves, by their numbers; `None`: all.
+/// Returns the IANA numbers of the configured suites, or `None` if the key is not set and all
+/// suites are enabled.
 pub(crate) fn read(section: &Section) -> Option<BTreeSet<u16>> {
     let list = section.filled_text("ciphers")?;
     let (suites, unknown) = chosen(&list);
@@ -40,11 +44,12 @@ pub(crate) fn read(section: &Section) -> Option<BTreeSet<u16>> {
     Some(suites)
 }
 
-/// The suites that the list leaves, and its words that select none.
+/// Returns the suites that the list selects, and the entries that match no suite.
 fn chosen(list: &str) -> (BTreeSet<u16>, Vec<&str>) {
     let (mut chosen, mut barred) = (BTreeSet::<u16>::new(), BTreeSet::<u16>::new());
     let mut unknown = Vec::new();
-    // Behind an `@` stand a strength and an order, which our suites do not need.
+    // The text after `@` specifies a security level or a sort order, which the supported suites do
+    // not need.
     let words = list.split([':', ',', ' ']).filter_map(|word| word.split('@').next());
     for word in words.filter(|word| !word.is_empty()) {
         let found = selected(word.trim_start_matches(['!', '-', '+']));
@@ -64,7 +69,7 @@ fn chosen(list: &str) -> (BTreeSet<u16>, Vec<&str>) {
     (chosen, unknown)
 }
 
-/// The suites that have each of the words between the `+`.
+/// Returns the suites that match all of the `+`-separated keywords.
 fn selected(words: &str) -> Vec<u16> {
     let has = |suite: &Suite, word: &str| {
         let common = if TLS12.contains(suite) { COMMON } else { "" };

@@ -1,4 +1,4 @@
-//! The sections of the file that are about Surus itself: REST interface, Raft, watchdog.
+//! Parses the sections that configure Surus itself: the REST API, Raft and the watchdog.
 use core::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
@@ -12,9 +12,9 @@ use crate::config::value::host_port::is_loopback;
 use crate::config::value::scalar::parse_bool;
 use crate::config::{Credentials, Ctl, HostPort, JoinToken, Raft, RestApi, Secret, Watchdog};
 
-/// The REST interface's port where none is given.
+/// Default port of the REST API.
 pub const REST_PORT: u16 = 8008;
-/// Raft's port where none is given.
+/// Default Raft port.
 pub const RAFT_PORT: u16 = 2380;
 const VOTERS_MAX: i64 = 5;
 
@@ -48,8 +48,8 @@ pub(crate) fn restapi(section: &Section) -> RestApi {
     }
 }
 
-/// Addresses, networks and names of hosts. An entry that is none of them is a fault: it would admit
-/// no client.
+/// Parses the addresses, networks and host names of `allowlist`. A malformed entry is an error,
+/// because it would admit no client.
 fn allowlist(section: &Section) -> Vec<String> {
     let entries = section.texts("allowlist").unwrap_or_default();
     for entry in entries.iter().filter(|entry| entry.contains('/')) {
@@ -63,7 +63,8 @@ fn allowlist(section: &Section) -> Vec<String> {
     entries
 }
 
-/// The address that others use: `connect`, else `listen`; a wildcard cannot be connected to.
+/// Returns the address that other hosts connect to: `connect` if set, otherwise `listen`. A
+/// wildcard address is an error.
 pub(crate) fn reachable(
     section: &Section,
     connect: Option<HostPort>,
@@ -143,7 +144,7 @@ fn token(section: &Section) -> Option<JoinToken> {
     JoinToken::parse(&text).map_err(|why| section.fault("token", why.to_string())).ok()
 }
 
-/// The other members' addresses; oneself among them is dropped, a doubled one counts once.
+/// Returns the addresses of the other members, without this node's address and without duplicates.
 fn partners(section: &Section, self_addr: &HostPort) -> Vec<HostPort> {
     let mut partners: Vec<HostPort> = Vec::new();
     for text in section.texts("partner_addrs").unwrap_or_default() {
@@ -170,7 +171,7 @@ pub(crate) fn watchdog(section: &Section) -> Watchdog {
     }
 }
 
-/// `off` without quotes is YAML's false.
+/// Parses the watchdog mode. YAML parses an unquoted `off` as false.
 fn watchdog_mode(section: &Section) -> String {
     let Some(node) = section.filled("mode") else { return "automatic".into() };
     let value = node.value();
@@ -189,7 +190,7 @@ fn watchdog_mode(section: &Section) -> String {
     mode.to_string()
 }
 
-/// Warns when this node is only reachable from its own host though others are named.
+/// Warns if this node advertises a loopback address although it has partners on other hosts.
 pub(crate) fn check_loopback(section: &Section, key: &str, host: &str, raft: &Raft) {
     let others = raft.partner_addrs.iter().find(|partner| !is_loopback(&partner.host));
     if let Some(other) = others.filter(|_| is_loopback(host)) {
@@ -203,7 +204,7 @@ pub(crate) fn check_loopback(section: &Section, key: &str, host: &str, raft: &Ra
     }
 }
 
-/// Addresses for PostgreSQL's listen_addresses and its port, from `h1,h2:port`.
+/// Parses `h1,h2:port` into PostgreSQL's `listen_addresses` and port.
 pub(crate) fn listen(section: &Section, key: &str) -> (String, u16) {
     let none = (String::new(), 5432);
     let Some(text) = section.text(key) else { return none };
@@ -217,7 +218,8 @@ pub(crate) fn listen(section: &Section, key: &str) -> (String, u16) {
     (others.chain([host]).collect::<Vec<_>>().join(","), port)
 }
 
-/// One of several addresses before the last one, whose `port` is that of all.
+/// Parses one of the addresses before the last. `port` comes from the last address and applies to
+/// all.
 fn earlier_host(section: &Section, key: &str, item: &str, port: u16) -> String {
     if item.parse::<Ipv6Addr>().is_ok() {
         return item.to_owned();
@@ -233,16 +235,17 @@ fn earlier_host(section: &Section, key: &str, item: &str, port: u16) -> String {
     address.host
 }
 
-/// Refuses a data directory that lies where it cannot, by its path.
+/// Rejects a data directory whose path overlaps with the state directory.
 pub(crate) fn check_directories(postgresql: &Section, data_dir: &Path, raft_dir: &Path) {
     if let Some(message) = overlap(data_dir, raft_dir) {
         postgresql.fault("data_dir", message);
     }
 }
 
-/// The end of a sentence about a data directory that cannot lie there; `None`: it can. It is emptied before a copy and
-/// belongs to PostgreSQL: ours must not lie in it. Nor may it lie in one of ours, which the daemon clears of what is
-/// not its own.
+/// Returns the reason why the data directory cannot be at this path, worded to follow its key, or
+/// `None` if it can. The data directory belongs to PostgreSQL and is emptied before a base backup,
+/// so it must not contain the state directory. It also must not be inside a subdirectory of the
+/// state directory from which the daemon removes unknown files.
 pub fn overlap(data_dir: &Path, raft_dir: &Path) -> Option<&'static str> {
     if raft_dir.starts_with(data_dir) && !data_dir.as_os_str().is_empty() {
         return Some("holds raft.data_dir, or is it; name a directory of its own for each");

@@ -1,4 +1,4 @@
-//! The section `log` of the file.
+//! Parses the `log` section.
 use jiff::Timestamp;
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
@@ -8,7 +8,7 @@ use super::{log_format, log_mode};
 use crate::config::parse::reader::Section;
 use crate::config::{Log, LogField, LogFormat};
 
-/// Patroni's bounds of a log directory.
+/// Patroni's default limits for log files.
 const LOG_FILE_SIZE_BYTES: i64 = 25_000_000;
 const LOG_FILE_NUM: i64 = 4;
 
@@ -30,7 +30,8 @@ pub(crate) fn read(section: &Section) -> Log {
     }
 }
 
-/// A template that cannot be read is no reason not to start. There is a warning where it `counts`.
+/// Parses the line template. An invalid template does not prevent startup, and causes a warning
+/// only if the template is in use.
 fn log_format(section: &Section, counts: bool) -> LogFormat {
     let Some(node) = section.get("format") else { return LogFormat::default() };
     let read = match node.value() {
@@ -46,7 +47,7 @@ fn log_format(section: &Section, counts: bool) -> LogFormat {
     })
 }
 
-/// The same for lines of JSON.
+/// Like [`log_format()`], but for JSON log lines.
 fn json_fields(section: &Section, counts: bool) -> Vec<(String, LogField)> {
     let format = section.get("format").map(|node| node.value());
     log_format::json_fields(format.as_ref()).unwrap_or_else(|part| {
@@ -67,7 +68,7 @@ fn dateformat(section: &Section) -> Option<String> {
     usable.is_ok().then_some(text)
 }
 
-/// Python's level names, the short ones included.
+/// Parses the log level, accepting Python's level names and their aliases.
 fn level(section: &Section) -> Option<String> {
     let words = ["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "NOTSET", "WARN", "FATAL"];
     let word = section.word("level", &words)?;

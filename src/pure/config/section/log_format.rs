@@ -1,18 +1,19 @@
-//! `log.format`: the template of a line of the log, in Python's notation (`%(levelname)s`).
+//! Parses `log.format`, the template of a log line in Python's notation (`%(levelname)s`).
 use serde::Serialize;
 use serde_json::Value;
 
-/// Patroni's own template.
+/// Patroni's default template.
 const DEFAULT: &str = "%(asctime)s %(levelname)s: %(message)s";
 
-/// The template, piece by piece.
+/// A parsed log line template.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct LogFormat(Vec<Piece>);
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
 enum Piece {
     Text(String),
-    /// `width` in characters; filled up with blanks, behind the value where `left`, or with zeros.
+    /// A field padded to `width` characters: with trailing spaces if `left`, with leading zeros if
+    /// `zeros`, and otherwise with leading spaces.
     Field {
         field: LogField,
         width: usize,
@@ -21,24 +22,24 @@ enum Piece {
     },
 }
 
-/// A value that a line may show.
+/// A field of a log record.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub enum LogField {
-    /// Local time, by `log.dateformat`.
+    /// Local time, formatted according to `log.dateformat`.
     Time,
-    /// Milliseconds of the second.
+    /// The millisecond part of the time.
     Milliseconds,
     /// `INFO`, `WARNING` and so on.
     Level,
-    /// What happened, with its figures.
+    /// The message and its values.
     Message,
-    /// Module of the program.
+    /// The module that logged the record.
     Module,
-    /// File of the program, as it was built.
+    /// The source file, with its path at build time.
     Path,
-    /// Line in that file.
+    /// The line in the source file.
     Line,
-    /// Id of the process.
+    /// The process ID.
     Process,
     /// Name of the thread.
     Thread,
@@ -68,10 +69,10 @@ impl Default for LogFormat {
 }
 
 impl LogFormat {
-    /// Reads a template; an empty one is the message alone.
+    /// Parses a template. An empty template yields only the message.
     ///
     /// # Errors
-    /// The part that is no field of a line.
+    /// Returns the part of the template that is not a valid field.
     pub fn parse(text: &str) -> Result<LogFormat, String> {
         let text = if text.is_empty() { "%(message)s" } else { text };
         let (mut pieces, mut rest) = (Vec::new(), text);
@@ -93,7 +94,7 @@ impl LogFormat {
         Ok(LogFormat(pieces))
     }
 
-    /// A line, without its end.
+    /// Formats a log line, without the trailing newline.
     pub fn render(&self, value: impl Fn(LogField) -> String) -> String {
         let mut line = String::new();
         for piece in &self.0 {
@@ -114,11 +115,11 @@ impl LogFormat {
     }
 }
 
-/// The keys of a line of JSON, each with what it shows: the fields that a template names, or a list of them, in which
-/// `{levelname: level}` gives one or several another key.
+/// Returns the keys of a JSON log line, each with its field. `format` is a template or a list of
+/// fields. In a list, a map such as `{levelname: level}` renames one or more fields.
 ///
 /// # Errors
-/// The part that is no field of a line.
+/// Returns the part of the format that is not a valid field.
 pub fn json_fields(format: Option<&Value>) -> Result<Vec<(String, LogField)>, String> {
     let renamed = |(name, key): (&String, &Value)| {
         named(name, key.as_str().ok_or_else(|| format!("the key of `{name}`"))?)
@@ -147,7 +148,7 @@ fn named(name: &str, key: &str) -> Result<(String, LogField), String> {
     Ok((key.to_owned(), field))
 }
 
-/// Reads `(name)-8s`; the piece and what follows it.
+/// Parses a specifier such as `(name)-8s`, and returns it with the remaining text.
 fn field(text: &str) -> Option<(Piece, &str)> {
     let (name, rest) = text.strip_prefix('(')?.split_once(')')?;
     let end = rest.find(|c: char| c.is_ascii_alphabetic())?;

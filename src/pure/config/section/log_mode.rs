@@ -1,8 +1,9 @@
-//! `log.mode`: the permission bits of the log.
+//! Parses `log.mode`, the permission bits of the log file.
 use crate::config::parse::reader::Section;
 
-/// The bits; `None`: by the umask. `640` has lost the zero that makes it octal, and as a number would not even let its
-/// owner read: its digits are read as those of `0640`. So are those of `755`, which is too much for a number.
+/// Returns the permission bits, or `None` to use the umask. `640` lacks the leading zero that makes
+/// it octal, and as a decimal number would not even let the owner read the file, so it is read as
+/// `0640`. The same applies to `755`, which is too large as a decimal number.
 pub(crate) fn read(section: &Section) -> Option<u32> {
     let bits = section.integer("mode", None, 0)?;
     let written = section.text("mode").unwrap_or_default();
@@ -27,7 +28,8 @@ mod tests {
     use crate::config::parse::diagnostics::Report;
     use crate::config::parse::yaml;
 
-    /// `640` gave the file the mode `-w-------`, and `440` `-rw-rwx---`. Source: patroni/patroni#3122.
+    /// Read as decimal, `640` would give the mode `-w-------`, and `440` would give `-rw-rwx---`.
+    /// Source: patroni/patroni#3122.
     #[test]
     fn a_mode_that_lost_its_zero_is_octal_still() {
         let mode = |text: &str| {

@@ -1,4 +1,5 @@
-//! Section `postgresql` as values: this node's server, and the part that all nodes may share.
+//! Defines the typed `postgresql` section: this node's server settings and the settings that all
+//! nodes may share.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -8,21 +9,22 @@ use serde_json::{Map, Value};
 
 use crate::config::{CommandOption, HostPort, RoleSettings, Secret, StandbyCluster, redact};
 
-/// Names by which the processes of PostgreSQL's server are known.
+/// Process names that identify a PostgreSQL server.
 pub const SERVER_NAMES: [&str; 3] = ["postgres", "postmaster", "edb-postgres"];
 
-/// True for one of these names, as the kernel has it. The guard asks as well: nothing is allocated.
+/// Returns true if this process name, as reported by the kernel, is a server name. Does not
+/// allocate, because the guard calls it too.
 pub fn is_server_name(name: &[u8]) -> bool {
     SERVER_NAMES.iter().any(|known| known.as_bytes() == name)
 }
 
-/// Names of PostgreSQL's programs where they are not the usual ones.
+/// Custom file names of PostgreSQL binaries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(transparent)]
 pub struct BinNames(pub BTreeMap<String, String>);
 
 impl BinNames {
-    /// The name of the file that this program is.
+    /// Returns the file name of this binary.
     pub fn of<'a>(&'a self, program: &'a str) -> &'a str {
         self.0.get(program).map_or(program, String::as_str)
     }
@@ -33,53 +35,55 @@ impl BinNames {
 pub struct Postgresql {
     /// Addresses for listen_addresses, `*` allowed.
     pub listen_addresses: String,
-    /// The port that it listens on.
+    /// The port that the server listens on.
     pub port: u16,
-    /// The address at which clients and other members reach it.
+    /// The address at which clients and other members reach the server.
     pub connect_address: HostPort,
-    /// The address of a connection pool beside it, for tools that ask where to connect; `None`: there
-    /// is none.
+    /// The address of a connection pooler for this server, if any, for tools that ask where to
+    /// connect.
     pub proxy_address: Option<HostPort>,
-    /// The data directory; absolute.
+    /// Absolute path of the data directory.
     pub data_dir: PathBuf,
-    /// Directory of PostgreSQL's programs; `None`: PATH, then the distributions' usual places.
+    /// Directory of the PostgreSQL binaries. If `None`, PATH is searched, followed by the usual
+    /// locations of the distributions.
     pub bin_dir: Option<PathBuf>,
-    /// The programs that have other names there.
+    /// The binaries that have custom names.
     pub bin_names: BinNames,
-    /// Directory of the configuration files; `None`: the data directory.
+    /// Directory of the configuration files. Defaults to the data directory.
     pub config_dir: Option<PathBuf>,
-    /// Name of postgresql.conf without its ending; `postgresql` unless the operator has another.
+    /// Name of postgresql.conf without its extension. Defaults to `postgresql`.
     pub config_base_name: String,
     /// The database that Surus connects to.
     pub database: String,
-    /// The password file that Surus writes for PostgreSQL's programs.
+    /// The password file that Surus writes for PostgreSQL's client programs.
     pub pgpass: PathBuf,
-    /// The account of Surus itself.
+    /// The account that Surus itself uses.
     pub superuser: PgUser,
-    /// The account of standbys and of pg_basebackup.
+    /// The account that standbys and pg_basebackup use.
     pub replication: PgUser,
-    /// The account of pg_rewind; `None`: the superuser.
+    /// The account that pg_rewind uses. Defaults to the superuser.
     pub rewind: Option<PgUser>,
-    /// The local file's own keys that merge over the dynamic `postgresql` section: parameters,
-    /// pg_hba, pg_ident, use_pg_rewind, remove_data_directory_*, callbacks, recovery_conf …
+    /// The local settings that override the dynamic `postgresql` section, such as parameters,
+    /// pg_hba, pg_ident, use_pg_rewind, remove_data_directory_*, callbacks and recovery_conf.
     pub settings: PostgresSettings,
-    /// Surus connects by the server's Unix socket rather than by TCP.
+    /// Whether Surus connects over the server's Unix socket instead of TCP.
     pub use_unix_socket: bool,
-    /// File to include in postgresql.conf; `None`: `postgresql.base.conf`.
+    /// File to include in postgresql.conf. Defaults to `postgresql.base.conf`.
     pub custom_conf: Option<PathBuf>,
-    /// Further options of pg_basebackup.
+    /// Additional pg_basebackup options.
     pub basebackup: Vec<CommandOption>,
-    /// Further options of pg_rewind.
+    /// Additional pg_rewind options.
     pub rewind_options: Vec<CommandOption>,
-    /// The methods to make a replica, in the order in which they are tried; never empty.
+    /// The replica creation methods in the order in which they are tried. Never empty.
     pub create_replica_methods: Vec<ReplicaMethod>,
-    /// Sections that describe a method and are not listed: a standby cluster may name them.
+    /// Methods that are defined but not listed. A standby cluster may refer to them.
     pub spare_methods: Vec<ReplicaMethod>,
 }
 
 impl Postgresql {
-    /// The methods for a copy, in order. A standby cluster has a list of its own for all nodes, of
-    /// names whose sections are in each node's file; without one it is `basebackup`.
+    /// Returns the replica creation methods in order. A standby cluster has a separate cluster-wide
+    /// list of method names, which are defined in each node's file. That list defaults to
+    /// `basebackup`.
     pub fn methods(&self, standby: Option<&StandbyCluster>) -> Vec<ReplicaMethod> {
         let Some(standby) = standby else { return self.create_replica_methods.clone() };
         let names = standby.create_replica_methods.iter();
@@ -87,7 +91,8 @@ impl Postgresql {
         if listed.is_empty() { vec![self.method("basebackup")] } else { listed }
     }
 
-    /// The method of this name; without a section the name itself is the command, as in Patroni.
+    /// Returns the method with this name. If it has no section, the name itself is the command, as
+    /// in Patroni.
     pub fn method(&self, name: &str) -> ReplicaMethod {
         let mut known = self.create_replica_methods.iter().chain(&self.spare_methods);
         let found = known.find(|method| method.name == name).cloned();
@@ -96,47 +101,47 @@ impl Postgresql {
     }
 }
 
-/// The part of `postgresql` that may also stand in the dynamic configuration.
+/// The part of `postgresql` that may also appear in the dynamic configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct PostgresSettings {
-    /// Settings of postgresql.conf: name → value.
+    /// Settings of postgresql.conf, by name.
     pub parameters: Map<String, Value>,
-    /// Lines of pg_hba.conf; `None`: the file stays as it is.
+    /// Lines of pg_hba.conf. If `None`, the file is left unchanged.
     pub pg_hba: Option<Vec<String>>,
-    /// Lines of pg_ident.conf; `None`: the file stays as it is.
+    /// Lines of pg_ident.conf. If `None`, the file is left unchanged.
     pub pg_ident: Option<Vec<String>>,
-    /// What only counts on a primary.
+    /// Settings that apply only to a primary.
     pub for_primary: RoleSettings,
-    /// What only counts on a replica.
+    /// Settings that apply only to a replica.
     pub for_replica: RoleSettings,
-    /// What only counts on the leader of a standby cluster.
+    /// Settings that apply only to the leader of a standby cluster.
     pub for_standby_leader: RoleSettings,
-    /// Recovery settings of standbys: name → value.
+    /// Recovery settings of standbys, by name.
     pub recovery_conf: Map<String, Value>,
-    /// Diverged members are rewound rather than copied anew; `None` counts as false.
+    /// Whether diverged members are rewound instead of rebuilt. Defaults to false.
     pub use_pg_rewind: Option<bool>,
-    /// Replication slots are kept for members; `None` counts as true.
+    /// Whether replication slots are maintained for members. Defaults to true.
     pub use_slots: Option<bool>,
-    /// A data directory that pg_rewind could not repair may be removed; `None` counts as false.
+    /// Whether a data directory may be removed after pg_rewind has failed. Defaults to false.
     pub remove_data_directory_on_rewind_failure: Option<bool>,
-    /// A diverged data directory may be removed without pg_rewind; `None` counts as false.
+    /// Whether a diverged data directory may be removed without pg_rewind. Defaults to false.
     pub remove_data_directory_on_diverged_timelines: Option<bool>,
     /// Commands that are called when this server's state changes.
     pub callbacks: Callbacks,
-    /// `callbacks_mode` is `queue`: a callback waits for those before it; else it ends the one that
-    /// runs, as in Patroni. `None` counts as false.
+    /// True if `callbacks_mode` is `queue`, so that a callback waits for earlier callbacks. By
+    /// default it terminates the running callback, as in Patroni.
     pub callbacks_wait: Option<bool>,
-    /// Command that must succeed before a promotion; `None`: none.
+    /// Command that must succeed before a promotion, if any.
     pub pre_promote: Option<String>,
-    /// Command that runs before a stop that was ordered; its failure does not prevent the stop.
-    /// `None`: none.
+    /// Command that runs before a requested stop, if any. Its failure does not prevent the stop.
     pub before_stop: Option<String>,
-    /// Seconds that a start may take before a client who asked for a restart without a timeout gets an
-    /// answer; the start itself goes on. `None`: `primary_start_timeout`.
+    /// Seconds to wait for a start before responding to a client that requested a restart without a
+    /// timeout. The start itself continues. Defaults to `primary_start_timeout`.
     pub pg_ctl_timeout: Option<u64>,
 }
 
-/// Patroni's callbacks: command lines that get the action, the role and the scope; `None`: none.
+/// Patroni's callbacks: optional commands that receive the action, the role and the scope as
+/// arguments.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Callbacks {
     /// After a start.
@@ -147,18 +152,19 @@ pub struct Callbacks {
     pub on_restart: Option<String>,
     /// After a reload.
     pub on_reload: Option<String>,
-    /// After a start in another role, a promotion, or the loss of the lead.
+    /// After a start in another role, a promotion, or the loss of leadership.
     pub on_role_change: Option<String>,
 }
 
-/// An account of PostgreSQL's, with what libpq needs to log in.
+/// A PostgreSQL account, with the settings that libpq needs to log in.
 #[derive(Clone, Default, PartialEq, Eq, Serialize)]
 pub struct PgUser {
     /// Name of the role.
     pub username: String,
-    /// `None`: the server asks for none, or a certificate proves the account.
+    /// The password. `None` if the server requires none or the account authenticates with a
+    /// certificate.
     pub password: Option<Secret>,
-    /// libpq keywords that go into connection strings: sslmode, sslcert, …
+    /// libpq keywords for connection strings, such as sslmode and sslcert.
     #[serde(serialize_with = "redact::serialize_pairs")]
     pub options: Vec<(String, String)>,
 }
@@ -176,18 +182,19 @@ impl fmt::Debug for PgUser {
 /// An entry of create_replica_methods; `basebackup` is built in.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ReplicaMethod {
-    /// Name of its section, or `basebackup`.
+    /// Name of the method's section, or `basebackup`.
     pub name: String,
-    /// Empty for `basebackup`.
+    /// The command line. Empty for `basebackup`.
     pub command: String,
-    /// The data directory is not emptied before: the method uses what is there.
+    /// Whether the existing contents of the data directory are kept for the method to use.
     pub keep_data: bool,
-    /// The command gets no arguments about the cluster.
+    /// Whether the arguments that describe the cluster are omitted.
     pub no_params: bool,
-    /// The method can run while there is no leader.
+    /// Whether the method can run while there is no leader.
     pub no_leader: bool,
-    /// The restore_command that the method's tool writes is kept.
+    /// Whether to keep the restore_command that the method's tool writes.
     pub keep_existing_recovery_conf: bool,
-    /// All keys but `command` and the one above, in file order, rendered as Patroni renders them.
+    /// All keys except `command` and `keep_existing_recovery_conf`, in file order, formatted as
+    /// Patroni formats them.
     pub extra: Vec<(String, String)>,
 }

@@ -1,5 +1,5 @@
-//! The `postgresql` section: the server's addresses and directories, its accounts, the methods of
-//! copying.
+//! Parses the `postgresql` section: the server's addresses, directories, accounts and replica
+//! creation methods.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -19,11 +19,12 @@ use crate::config::{
 use crate::postgres::guc::managed::{is_from_local, is_owned};
 use crate::postgres::guc::recovery::without_effect;
 
-/// The programs that copy data would need the password among their arguments.
+/// The error for `sslpassword`. The commands that copy data would need the password on their
+/// command line.
 const KEY_PASSWORD: &str = "a key with a password cannot be read: store it without one, readable by \
                             Surus's account only (openssl pkey -in KEY -out KEY), and remove this";
 
-/// What is said of `listen_addresses`, `port` and `cluster_name`, wherever they stand.
+/// The warning for `listen_addresses`, `port` and `cluster_name`, wherever they are set.
 pub(crate) const FROM_LOCAL: &str =
     "has no effect: PostgreSQL gets it from `postgresql.listen` or `scope` of each node's own file";
 
@@ -43,7 +44,8 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
             "superuser" => account_security::check_superuser(&account, &user, use_unix_socket),
             _ => account_security::check_libpq_account(&account, &user),
         }
-        // libpq has it for each connection, Patroni once for all accounts.
+        // libpq takes `krbsrvname` per connection, whereas Patroni configures it once for all
+        // accounts.
         user.options.extend(service.clone().map(|name| (String::from("krbsrvname"), name)));
         user
     };
@@ -76,7 +78,8 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
     }
 }
 
-/// With another name for the server no search would find its processes, and one that writes would not be stopped.
+/// Parses `bin_name`. The server binary must have a known name, because otherwise Surus could not
+/// find its processes and could not stop a primary.
 fn bin_names(section: &Section) -> BinNames {
     let programs = section.entries().iter().map(|(program, _)| program.clone());
     let named = programs.filter_map(|program| Some((section.filled_text(&program)?, program)));
@@ -90,7 +93,7 @@ fn bin_names(section: &Section) -> BinNames {
     names
 }
 
-/// The name of postgresql.conf without its ending.
+/// Returns the name of postgresql.conf without its extension.
 fn base_name(section: &Section) -> String {
     let key = "config_base_name";
     let name = section.filled_text(key).unwrap_or_else(|| "postgresql".into());
@@ -100,7 +103,8 @@ fn base_name(section: &Section) -> String {
     name
 }
 
-/// A parameter that must agree on all nodes has no effect in one node's file.
+/// Warns about parameters that must be equal on all nodes and therefore have no effect in a node's
+/// local file.
 fn name_owned(parameters: &Section) {
     for (name, _) in parameters.entries().iter().filter(|(name, _)| is_owned(name)) {
         let message = "has no effect here, because it must agree on all nodes; set it in the \
@@ -122,7 +126,7 @@ fn absolute(section: &Section, key: &str, required: bool) -> Option<PathBuf> {
         let shown = path.display();
         section.fault(key, format!("`{shown}` is a relative path; write it from the root"));
     }
-    // With a slash at its end a link would be taken for the directory that it leads to.
+    // Strips a trailing slash, with which a symlink would be mistaken for its target directory.
     Some(path.components().collect())
 }
 
@@ -139,13 +143,13 @@ fn user(section: &Section, example: &str) -> PgUser {
     account_security::check_restrictions(section);
     PgUser {
         username: section.required_text("username", example),
-        // An empty one is none: initdb refuses it.
+        // An empty password is treated as absent, because initdb rejects it.
         password: section.secret("password"),
         options,
     }
 }
 
-/// The keys that may stand in the local file and in the dynamic configuration alike.
+/// Parses the keys that are valid in both the local file and the dynamic configuration.
 pub(crate) fn settings(section: &Section) -> PostgresSettings {
     let callbacks = section.child("callbacks");
     PostgresSettings {
@@ -190,7 +194,8 @@ fn recovery_conf(section: &Section) -> Map<String, Value> {
     all
 }
 
-/// The parameters, each once: PostgreSQL takes their names in any case. Of two spellings the last one counts.
+/// Returns the parameters without duplicates. PostgreSQL treats names as case-insensitive, so the
+/// last spelling wins.
 fn parameters(section: &Section) -> Map<String, Value> {
     let mut all = section.map("parameters").unwrap_or_default();
     let names: Vec<String> = all.keys().cloned().collect();
@@ -205,7 +210,7 @@ fn parameters(section: &Section) -> Map<String, Value> {
     all
 }
 
-/// A command line that can be split into words as a shell would.
+/// Returns the command line under `key`, and reports an error if it cannot be split by shell rules.
 pub(crate) fn command(section: &Section, key: &str) -> Option<String> {
     let text = section.text(key).filter(|text| !text.trim().is_empty())?;
     if crate::config::command_words(&text).is_none() {
@@ -214,7 +219,7 @@ pub(crate) fn command(section: &Section, key: &str) -> Option<String> {
     Some(text)
 }
 
-/// The methods to make a replica, in order; `basebackup` unless any is named.
+/// Returns the replica creation methods in order. The default is `basebackup`.
 fn methods(section: &Section) -> Vec<ReplicaMethod> {
     let names = section
         .texts("create_replica_methods")
@@ -224,7 +229,7 @@ fn methods(section: &Section) -> Vec<ReplicaMethod> {
     names.into_iter().map(|name| method(section, name)).collect()
 }
 
-/// Every section that has a command of its own.
+/// Returns a method for every subsection that has a `command`.
 fn spare_methods(section: &Section) -> Vec<ReplicaMethod> {
     let has_command = |(key, node): &&(String, Node)| {
         key != "basebackup" && matches!(node.kind, Kind::Map(_)) && node.get("command").is_some()
@@ -255,7 +260,7 @@ fn method(section: &Section, name: String) -> ReplicaMethod {
     }
 }
 
-/// True when a key holds a map, for sections with free names.
+/// Returns true if `key` holds a map. Used for sections with user-defined names.
 pub(crate) fn is_map(section: &Section, key: &str) -> bool {
     section.get(key).is_some_and(|node| matches!(node.kind, Kind::Map(_)))
 }

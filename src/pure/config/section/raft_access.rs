@@ -1,5 +1,5 @@
-//! Access to Raft's port (SEC-5): a peer that speaks Raft may change everything, so a missing
-//! password is a fault where others can connect.
+//! Validates access to the Raft port (SEC-5). A Raft peer can change everything, so a missing
+//! password is an error if other hosts can connect.
 use crate::config::Raft;
 use crate::config::parse::reader::Section;
 use crate::config::value::host_port::is_loopback;
@@ -7,23 +7,23 @@ use crate::config::value::host_port::is_loopback;
 /// Shorter passwords can be guessed.
 const PASSWORD_CHARS_MIN: usize = 16;
 
-/// The peers that may connect to Raft's port.
+/// The peers that may connect to the Raft port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerAccess {
     /// Peers that know `raft.password`.
     Password,
-    /// Processes of this host: there is no password, and all addresses are loopback addresses.
+    /// Local processes. Applies if there is no password and all addresses are loopback addresses.
     Loopback,
-    /// Peers that the log lets in: there is no password, and no partner is named, or an address is no
-    /// loopback address, or this node joins by a token.
+    /// Peers that the Raft log admits. Applies if there is no password, and either no partner is
+    /// configured, an address is not a loopback address, or this node joins with a token.
     Members,
-    /// Any peer: `raft.insecure`.
+    /// Any peer, as enabled by `raft.insecure`.
     Insecure,
 }
 
 impl Raft {
-    /// The access that this section grants. A password always counts; a file that names other hosts
-    /// without one is a fault, and admits no peer.
+    /// Returns the access that this section grants. A password always takes precedence. A file that
+    /// names other hosts without a password is invalid and admits no peer.
     pub fn access(&self) -> PeerAccess {
         let hosts = self.partner_addrs.iter().chain([&self.self_addr, &self.bind_addr]);
         match () {
@@ -41,7 +41,7 @@ impl Raft {
     }
 }
 
-/// Reports faults and warnings about the access.
+/// Reports errors and warnings about peer access.
 pub(crate) fn check(section: &Section, raft: &Raft) {
     if raft.password.is_some() && raft.has_token() {
         let key = if raft.token.is_some() { "token" } else { "token_file" };

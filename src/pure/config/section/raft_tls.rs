@@ -1,4 +1,5 @@
-//! `raft.tls`: certificates of an authority of one's own between nodes, beside their keys (SEC-18).
+//! Parses `raft.tls`, which configures certificates from a private CA for peer connections, in
+//! addition to node keys (SEC-18).
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -6,20 +7,21 @@ use serde::Serialize;
 use crate::config::Secret;
 use crate::config::parse::reader::Section;
 
-/// The certificate that this node shows to the others, and the authorities that have to have signed theirs.
+/// The certificate that this node presents to its peers, and the CAs that must have signed their
+/// certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RaftTls {
-    /// Certificate chain in PEM, its own certificate first.
+    /// Certificate chain in PEM format, starting with the node's certificate.
     pub certfile: PathBuf,
-    /// The private key in PEM; it may stand in `certfile`, too.
+    /// The private key in PEM format. It may also be contained in `certfile`.
     pub keyfile: PathBuf,
-    /// Opens the key; `None`: it has no password.
+    /// Password of the private key, if it is encrypted.
     pub keyfile_password: Option<Secret>,
-    /// Certificates of the authorities; `None`: the others need no certificate.
+    /// CA certificates. If `None`, peers need no certificate.
     pub cafile: Option<PathBuf>,
 }
 
-/// A section whose values are all empty counts as absent.
+/// Parses the section. A section whose values are all empty is treated as absent.
 pub(crate) fn read(section: &Section) -> Option<RaftTls> {
     let [certfile, keyfile, cafile] =
         ["certfile", "keyfile", "cafile"].map(|key| section.filled_path(key));

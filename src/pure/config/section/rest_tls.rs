@@ -1,4 +1,4 @@
-//! TLS of the REST interface, and of the commands that ask it: Patroni's keys.
+//! Parses Patroni's TLS settings for the REST API and its clients.
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -8,51 +8,53 @@ use super::ciphers;
 use crate::config::Secret;
 use crate::config::parse::reader::Section;
 
-/// The REST interface's side, where the file names a certificate.
+/// The server-side TLS settings, present if a certificate is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ServerTls {
-    /// Certificate chain in PEM, its own certificate first; read again when it changes.
+    /// Certificate chain in PEM format, starting with the server's certificate. Reloaded when the
+    /// file changes.
     pub certfile: PathBuf,
-    /// The private key in PEM; it may stand in `certfile`, too.
+    /// The private key in PEM format. It may also be contained in `certfile`.
     pub keyfile: PathBuf,
-    /// Opens the key; `None`: it has no password.
+    /// Password of the private key, if it is encrypted.
     pub keyfile_password: Option<Secret>,
-    /// The cipher suites that are spoken, by their numbers in the registry of TLS; `None`: all that Surus has.
+    /// IANA numbers of the enabled cipher suites. `None` enables all supported suites.
     pub ciphers: Option<BTreeSet<u16>>,
-    /// Certificates that sign those of clients; a client's own may be among them.
+    /// CA certificates for verifying clients. A client's certificate may also be listed directly.
     pub cafile: Option<PathBuf>,
-    /// Requests for which a client must show a certificate.
+    /// The requests for which a client must present a certificate.
     pub verify_client: VerifyClient,
 }
 
-/// The requests that need a client's certificate.
+/// The requests that require a client certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum VerifyClient {
     #[default]
     None,
-    /// Those that change something.
+    /// Requests that change something.
     Optional,
-    /// All.
+    /// All requests.
     Required,
 }
 
-/// The side of `surus ctl`, and of a node that asks another one.
+/// The client-side TLS settings, used by `surus ctl` and by a node that queries another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ClientTls {
-    /// Any certificate of a server is accepted.
+    /// Whether to accept any server certificate.
     pub insecure: bool,
-    /// Certificates that sign those of servers; `None`: those that the system trusts.
+    /// CA certificates for verifying servers. `None` uses the system trust store.
     pub cacert: Option<PathBuf>,
-    /// The own certificate; `None`: none is shown.
+    /// The client certificate, if any.
     pub certfile: Option<PathBuf>,
-    /// Its key; `None`: it stands in `certfile`.
+    /// The private key of the client certificate. If `None`, it is read from `certfile`.
     pub keyfile: Option<PathBuf>,
-    /// Opens the key; `None`: it has no password.
+    /// Password of the private key, if it is encrypted.
     pub keyfile_password: Option<Secret>,
 }
 
-/// The fingerprint of a certificate (SHA-256) in the form in which fingerprints are compared: 64 small hexadecimal
-/// digits. `openssl x509 -fingerprint -sha256` prints it with colons, behind a name and `=`. `None`: the text is none.
+/// Normalizes a SHA-256 certificate fingerprint to 64 lowercase hexadecimal digits. Accepts the
+/// output of `openssl x509 -fingerprint -sha256`, which has colons and a `name=` prefix. Returns
+/// `None` if the text is not a fingerprint.
 pub fn fingerprint(text: &str) -> Option<String> {
     let digits = text.rsplit('=').next().unwrap_or_default().trim();
     let digits = digits.replace(':', "").to_ascii_lowercase();
@@ -60,7 +62,7 @@ pub fn fingerprint(text: &str) -> Option<String> {
     is_one.then_some(digits)
 }
 
-/// The keys of `restapi`.
+/// Parses the TLS keys of `restapi`.
 pub(crate) fn server(section: &Section) -> Option<ServerTls> {
     let word = section.word("verify_client", &["none", "optional", "required"]);
     let verify_client = match word.as_deref() {
@@ -96,7 +98,7 @@ pub(crate) fn server(section: &Section) -> Option<ServerTls> {
     })
 }
 
-/// `plain`: `reads` keeps changes and passwords off a network that others may listen to.
+/// Parses `plain`. The value `reads` keeps changes and passwords off unencrypted connections.
 pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bool {
     let word = section.word("plain", &["all", "reads"]);
     if word.is_some() && server.is_some() {
@@ -105,8 +107,8 @@ pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bo
     word.as_deref() != Some("reads")
 }
 
-/// The keys of `ctl`; a certificate authority and a certificate that are absent there are those of
-/// `restapi`, as in Patroni.
+/// Parses the TLS keys of `ctl`. As in Patroni, the CA and the certificate default to the values in
+/// `restapi`.
 pub(crate) fn client(section: &Section, server: Option<&ServerTls>) -> ClientTls {
     let (certfile, keyfile) = (section.filled_path("certfile"), section.filled_path("keyfile"));
     let shared = server.filter(|tls| tls.cafile.is_some() && certfile.is_none());
@@ -121,7 +123,7 @@ pub(crate) fn client(section: &Section, server: Option<&ServerTls>) -> ClientTls
             "has no effect, because ctl.insecure accepts any certificate; remove one of them";
         section.warn("cacert", message);
     }
-    // A password belongs to its own key.
+    // A password is inherited only together with its key.
     let shared_key = shared.filter(|_| keyfile.is_none());
     ClientTls {
         insecure,
@@ -144,7 +146,8 @@ mod tests {
     use crate::config::parse::diagnostics::Report;
     use crate::config::parse::tree::Node;
 
-    /// The key was said to have no effect, and was shown with the certificate of restapi.
+    /// A key without a certificate is used with the certificate of `restapi`, so it must not be
+    /// reported as having no effect.
     #[test]
     fn a_key_alone_is_for_the_certificate_of_the_interface() {
         let read = |server: Option<&ServerTls>| {

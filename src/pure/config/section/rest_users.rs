@@ -1,4 +1,5 @@
-//! `restapi.users`: people and programs with a password or a certificate, and rights of their own.
+//! Parses `restapi.users`: the users of the REST API, each with a password or certificate and a
+//! role.
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -6,40 +7,43 @@ use serde::Serialize;
 use crate::config::parse::reader::Section;
 use crate::config::{Credentials, RestApi, Secret, ServerTls, VerifyClient, fingerprint};
 
-/// The rights of a user of the REST interface; each role may do what those before it may.
+/// The role of a REST API user. Each role includes the privileges of the preceding roles.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RestRole {
-    /// Reads what only users may read: a whole dump, and what operators asked for.
+    /// May read data that requires authentication: a complete dump and the operator requests.
     #[default]
     Viewer,
-    /// Switches over, restarts, rebuilds, pauses: everything that a colleague on call needs.
+    /// May perform routine on-call operations: switchover, restart, reinitialization and pause.
     Operator,
-    /// Changes the configuration, which can run programs, and the membership; reads its secrets.
+    /// May change the membership and the configuration, which can run commands, and may read its
+    /// secrets.
     Admin,
 }
 
 /// One entry of `restapi.users`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RestUser {
-    /// Name and password; without a password it shows a certificate.
+    /// Name and password. A user without a password presents a certificate.
     pub login: Credentials,
-    /// Fingerprint of that certificate, as [`fingerprint`] gives it; `None`: it has a password.
+    /// Fingerprint of the certificate, as returned by [`fingerprint`]. `None` for a user with a
+    /// password.
     pub cert_sha256: Option<String>,
-    /// Its rights.
+    /// The user's role.
     pub role: RestRole,
 }
 
 impl RestApi {
-    /// Everybody with a password; `restapi.authentication` is an admin.
+    /// Returns all users that have a password. The user in `restapi.authentication` is an admin.
     pub fn logins(&self) -> impl Iterator<Item = (&Credentials, RestRole)> {
         let first = self.authentication.iter().map(|login| (login, RestRole::Admin));
-        // A login without a password would be open to an empty one.
+        // A user without a password would otherwise accept an empty password.
         let others = self.users.iter().filter(|user| user.login.password.is_some());
         first.chain(others.map(|user| (&user.login, user.role)))
     }
 
-    /// There are users, by a password or a certificate: others change nothing, and see no secrets.
+    /// Returns true if any user is configured, with a password or a certificate. Unauthenticated
+    /// clients can then neither make changes nor see secrets.
     pub fn asks_for_password(&self) -> bool {
         self.authentication.is_some() || !self.users.is_empty()
     }
@@ -87,7 +91,7 @@ fn user(entry: &Section) -> RestUser {
     RestUser { login: Credentials { username, password }, cert_sha256, role }
 }
 
-/// Reports a certificate that no client can show, or that two users have.
+/// Reports a certificate that no client can present, or that two users share.
 fn check_certificate(
     entry: &Section,
     user: &RestUser,
@@ -154,7 +158,7 @@ mod tests {
         assert_eq!(with(users), Ok(wanted.map(|(name, role)| (name.to_owned(), role)).to_vec()));
     }
 
-    /// An empty password would be theirs.
+    /// Otherwise an empty password would authenticate as that user.
     /// Spec: SEC-26.
     #[test]
     fn a_user_with_a_certificate_has_no_password() {
@@ -178,7 +182,8 @@ mod tests {
         }
     }
 
-    /// Before the first user this host, the members and all with a signed certificate may change everything.
+    /// Until the first user is configured, this host, the members and every client with a signed
+    /// certificate may change everything.
     /// Spec: SEC-26.
     #[test]
     fn users_without_an_admin_are_warned_of() {

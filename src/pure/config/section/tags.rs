@@ -1,7 +1,8 @@
-//! Tags: a node's properties from its file, shown as written and read only by their meaning.
+//! Defines a node's tags, which are displayed as written and read only through typed accessors.
 //!
-//! A tag may be written as a boolean, a number, or either of them as text (`"true"`, `'0'`): all of
-//! them mean the same. The written values are private, so that no second reader can disagree.
+//! A tag may be written as a boolean, a number, or a string that contains either (`"true"`, `'0'`).
+//! All of these forms are equivalent. The raw values are private, so that no other code can
+//! interpret them differently.
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
@@ -10,11 +11,11 @@ use serde_json::{Map, Value};
 use crate::config::parse::reader::Section;
 use crate::config::value::scalar::{parse_bool, parse_int, setting_text};
 
-/// A boolean tag and the number that says the same in finer steps.
+/// Each boolean tag with the numeric priority tag that refines it.
 const PAIRS: [(&str, &str); 2] = [("nofailover", "failover_priority"), ("nosync", "sync_priority")];
 const FLAGS: [&str; 6] =
     ["nofailover", "clonefrom", "noloadbalance", "nosync", "nostream", "novote"];
-/// The priority of a node that sets none.
+/// The default priority.
 const PRIORITY: i64 = 1;
 
 /// The tags of one node.
@@ -29,59 +30,65 @@ impl From<Map<String, Value>> for Tags {
 }
 
 impl From<&Value> for Tags {
-    /// The tags of a row that a member shows; none where it shows none.
+    /// Reads the tags from a member's published JSON. Any value other than an object yields no
+    /// tags.
     fn from(shown: &Value) -> Tags {
         Tags(shown.as_object().cloned().unwrap_or_default())
     }
 }
 
 impl Tags {
-    /// Never promoted: `nofailover`, else a `failover_priority` of zero or less.
+    /// Returns true if the node must never be promoted: `nofailover` if set, otherwise a
+    /// `failover_priority` of zero or less.
     pub fn nofailover(&self) -> bool {
         self.flag("nofailover").unwrap_or_else(|| self.number("failover_priority") <= 0)
     }
 
-    /// Between equals the higher one is promoted; zero with `nofailover: true`.
+    /// Returns the priority that breaks ties between candidates. The higher priority wins. Zero
+    /// with `nofailover: true`.
     pub fn failover_priority(&self) -> i64 {
         self.priority("nofailover", "failover_priority")
     }
 
-    /// Never synchronous: `nosync`, else a `sync_priority` of zero or less.
+    /// Returns true if the node must never be synchronous: `nosync` if set, otherwise a
+    /// `sync_priority` of zero or less.
     pub fn nosync(&self) -> bool {
         self.flag("nosync").unwrap_or_else(|| self.number("sync_priority") <= 0)
     }
 
-    /// The higher one is made synchronous first; zero with `nosync: true`.
+    /// Returns the priority for becoming a synchronous standby. The higher priority wins. Zero with
+    /// `nosync: true`.
     pub fn sync_priority(&self) -> i64 {
         self.priority("nosync", "sync_priority")
     }
 
-    /// Copies are made from here rather than from the leader.
+    /// Returns true if base backups are taken from this node in preference to the leader.
     pub fn clonefrom(&self) -> bool {
         self.flag("clonefrom") == Some(true)
     }
 
-    /// Not offered to load balancers as a replica.
+    /// Returns true if the node is not offered to load balancers as a replica.
     pub fn noloadbalance(&self) -> bool {
         self.flag("noloadbalance") == Some(true)
     }
 
-    /// Never a voter of Raft; Surus' own.
+    /// Returns true if the node must never be a Raft voter. This tag is a Surus extension.
     pub fn novote(&self) -> bool {
         self.flag("novote") == Some(true)
     }
 
-    /// Fed from the archive alone.
+    /// Returns true if the node receives WAL only from the archive.
     pub fn nostream(&self) -> bool {
         self.flag("nostream") == Some(true)
     }
 
-    /// The place that fails as a whole, such as a room or a site; it decides nothing.
+    /// Returns the node's failure domain, such as a server room or a site. It does not affect any
+    /// decision.
     pub fn zone(&self) -> Option<String> {
         self.get("zone").and_then(setting_text)
     }
 
-    /// The member to stream from instead of the leader.
+    /// Returns the member to stream from instead of the leader.
     pub fn replicatefrom(&self) -> Option<String> {
         match self.get("replicatefrom")? {
             Value::String(name) => Some(name.clone()).filter(|name| !name.is_empty()),
@@ -90,13 +97,13 @@ impl Tags {
         }
     }
 
-    /// One more tag, or another value of it.
+    /// Adds a tag or replaces its value.
     pub fn insert(&mut self, name: String, value: Value) {
         self.0.insert(name, value);
     }
 
-    /// The tags in force as written. Boolean ones that are off have no effect and are left out,
-    /// except beside the priority that they override.
+    /// Returns the effective tags as written. Boolean tags that are false are omitted, unless they
+    /// override a priority tag.
     pub fn shown(&self) -> Map<String, Value> {
         let told = self.0.iter().filter(|(name, _)| !self.is_idle(name));
         told.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -108,7 +115,7 @@ impl Tags {
         FLAGS.contains(&name) && self.flag(name) != Some(true) && !overrides
     }
 
-    /// Null counts as absent.
+    /// Returns the value of a tag. Null is treated as absent.
     fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).filter(|value| !value.is_null())
     }
@@ -126,7 +133,7 @@ impl Tags {
     }
 }
 
-/// The section `tags`, with a check of those whose meaning is fixed.
+/// Parses the `tags` section and validates the tags that have a predefined meaning.
 pub(crate) fn read(section: &Section) -> Tags {
     for flag in FLAGS {
         section.flag(flag);
@@ -143,7 +150,7 @@ pub(crate) fn read(section: &Section) -> Tags {
     tags
 }
 
-/// Patroni's sentence about two tags that contradict each other; the boolean one counts.
+/// Emits Patroni's warning if two tags contradict each other. The boolean tag takes precedence.
 fn name_conflict(section: &Section, tags: &Tags, flag: &str, number: &str) {
     let (Some(never), Some(_)) = (tags.flag(flag), tags.get(number)) else { return };
     let priority = tags.number(number);
@@ -167,8 +174,8 @@ mod tests {
         Tags::from(&written)
     }
 
+    /// A node with `nofailover: "true"` must not become the leader.
     /// Spec: TG-1.
-    /// A node with `nofailover: "true"` led.
     #[test]
     fn every_spelling_of_a_flag_means_the_same() {
         type Asked = (&'static str, fn(&Tags) -> bool);

@@ -1,7 +1,7 @@
-//! Networks as operators write them: `10.0.0.1`, `10.0.0.0/8`, `10.0.0.0/255.0.0.0`, `fd00::/8`.
+//! Parses network specifications: `10.0.0.1`, `10.0.0.0/8`, `10.0.0.0/255.0.0.0`, `fd00::/8`.
 use core::net::{IpAddr, Ipv4Addr};
 
-/// An address, and the number of its first bits that count.
+/// An IP address and a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
@@ -9,7 +9,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// `None` when the text is no network; it may be the name of a host then.
+    /// Parses a network. Returns `None` if the text is not a network, in which case it may be a
+    /// host name.
     pub fn parse(text: &str) -> Option<Network> {
         let (address, length) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.trim().parse().ok()?;
@@ -22,7 +23,7 @@ impl Network {
         Some(Network { address, bits })
     }
 
-    /// True when `client` lies in it; an address of the other family never does.
+    /// Returns true if `client` is in this network. An address of the other IP family never is.
     pub fn contains(&self, client: IpAddr) -> bool {
         if self.address.is_ipv4() != client.is_ipv4() {
             return false;
@@ -32,7 +33,7 @@ impl Network {
     }
 }
 
-/// `255.0.0.0`, or its complement `0.255.255.255`, as a length.
+/// Returns the prefix length of a mask such as `255.0.0.0` or its complement `0.255.255.255`.
 fn mask_length(mask: &str) -> Option<u32> {
     let mask = u32::from(mask.parse::<Ipv4Addr>().ok()?);
     let is_mask = |mask: u32| mask.leading_ones() + mask.trailing_zeros() >= 32;
@@ -44,7 +45,7 @@ fn mask_length(mask: &str) -> Option<u32> {
     }
 }
 
-/// The address with its first bit at the top of 128.
+/// Returns the address left-aligned in 128 bits.
 fn first_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(v4) => u128::from(u32::from(v4)) << 96,
@@ -79,7 +80,7 @@ mod tests {
         }
     }
 
-    /// A netmask was taken for the name of a host, so that no client had access.
+    /// If a netmask were mistaken for a host name, no client would have access.
     #[test]
     fn a_mask_is_as_good_as_a_length() {
         for mask in ["10.0.0.0/255.0.0.0", "10.0.0.0/0.255.255.255", "10.0.0.0 / 8"] {

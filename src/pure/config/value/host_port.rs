@@ -1,21 +1,22 @@
-//! A host and a port, as operators and URLs write them: `db1:5432`, `10.0.0.1:5432`, `[::1]:5432`.
+//! Parses and formats a host and port as written in configuration and URLs: `db1:5432`,
+//! `10.0.0.1:5432`, `[::1]:5432`.
 use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
 use std::str::FromStr;
 
 use serde::Serialize;
 
-/// The address at which a server listens, or is reached.
+/// An address on which a server listens or can be reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct HostPort {
-    /// A name, an IPv4 address or an IPv6 address without brackets; where PostgreSQL listens on
-    /// several, all of them with commas.
+    /// A host name, an IPv4 address or an IPv6 address without brackets. A comma-separated list if
+    /// PostgreSQL listens on several addresses.
     pub host: String,
-    /// At least 1 in an address that was read.
+    /// The port, which is at least 1 in a parsed address.
     pub port: u16,
 }
 
-/// The text is no address.
+/// The error for text that is not a valid address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAnAddress;
 
@@ -45,10 +46,10 @@ impl FromStr for HostPort {
 }
 
 impl HostPort {
-    /// The same where a port may be left out. A bare IPv6 address has none.
+    /// Parses an address whose port is optional. An IPv6 address without brackets has no port.
     ///
     /// # Errors
-    /// It is no address.
+    /// Returns an error if the text is not a valid address.
     pub fn parse(text: &str, port_default: u16) -> Result<HostPort, NotAnAddress> {
         let (host, port) = parts(text.trim()).ok_or(NotAnAddress)?;
         match port {
@@ -57,13 +58,14 @@ impl HostPort {
         }
     }
 
-    /// The host and the port of a URL; `port_default` where it names none.
+    /// Returns the host and port of a URL, using `port_default` if the URL has no port.
     pub fn of_url(url: &str, port_default: u16) -> Option<HostPort> {
         let (_, rest) = url.split_once(':')?;
         HostPort::parse(rest.strip_prefix("//")?.split('/').next()?, port_default).ok()
     }
 
-    /// True for the same place: names of hosts count in any case, and IPv6 addresses in any of their spellings.
+    /// Returns true if both addresses are equivalent. Host names are compared case-insensitively,
+    /// and IPv6 addresses by value.
     pub fn is_same(&self, other: &HostPort) -> bool {
         let ip = |at: &HostPort| at.host.parse::<IpAddr>().ok();
         let is_same_ip = || ip(self).is_some() && ip(self) == ip(other);
@@ -75,7 +77,7 @@ impl HostPort {
             Some(digits) => digits.parse().ok().filter(|port| *port > 0).ok_or(NotAnAddress)?,
             None => 0,
         };
-        // `::0` means the same, and others look for this one.
+        // Normalizes spellings such as `::0`, because other code compares with `::`.
         let is_everywhere = host.parse::<Ipv6Addr>().is_ok_and(|ip| ip.is_unspecified());
         let host = if is_everywhere { "::" } else { host };
         let unfit = host.is_empty() || host.contains(|c: char| c.is_whitespace() || c == '/');
@@ -83,10 +85,11 @@ impl HostPort {
     }
 }
 
-/// The least number behind a bare IPv6 address that is its port where it could be its last group.
+/// The lowest trailing number of an unbracketed IPv6 address that is read as a port when it could
+/// also be the last group.
 const BARE_PORT_MIN: u16 = 1024;
 
-/// The host without brackets, and the port if there is one.
+/// Splits an address into the host, without brackets, and the optional port.
 fn parts(text: &str) -> Option<(&str, Option<&str>)> {
     if let Some(rest) = text.strip_prefix('[') {
         let (host, after) = rest.split_once(']')?;
@@ -100,8 +103,8 @@ fn parts(text: &str) -> Option<(&str, Option<&str>)> {
     }
 }
 
-/// `:::8008` and `fd00::1:5432`: Patroni takes an IPv6 address without brackets, too, and then the last
-/// number for the port.
+/// Returns true for addresses such as `:::8008` and `fd00::1:5432`. Patroni accepts an IPv6 address
+/// without brackets and treats the last number as the port.
 fn is_bare_with_port(text: &str, host: &str, port: &str) -> bool {
     let is_ipv6 = |text: &str| {
         let (address, zone) = text.split_once('%').unwrap_or((text, ""));
@@ -112,7 +115,7 @@ fn is_bare_with_port(text: &str, host: &str, port: &str) -> bool {
     is_ipv6(host) && is_number && (is_port || !is_ipv6(text))
 }
 
-/// True when only this very host can use the address.
+/// Returns true if the address is reachable only from this host.
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host == "::1" || host.starts_with("127.")
 }

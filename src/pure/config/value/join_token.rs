@@ -1,8 +1,9 @@
-//! The text of a join token (SEC-12): `surus1.SECRET.MEMBERS.ADDRESSES`.
+//! Encodes and parses a join token (SEC-12): `surus1.SECRET.MEMBERS.ADDRESSES`.
 //!
-//! It says by which keys the members are known, so that its holder knows them before it sends anything, and the secret
-//! by which they know it. The secret carries a checksum of the whole: a token that was cut off or mistyped is told from
-//! one that no longer counts.
+//! The token identifies the members' keys, so that the joining node can authenticate them before it
+//! sends anything. It also contains the secret with which the members authenticate that node. The
+//! secret includes a checksum of the whole token, so that a truncated or mistyped token can be
+//! distinguished from one that is no longer valid.
 use std::fmt;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -14,31 +15,32 @@ use crate::problem::{Problem, problem};
 /// First part of every token.
 const KIND: &str = "surus1";
 const SECRET_BYTES: usize = 16;
-/// Bytes of a member's key that a token carries: no other key with the same ones can be found.
+/// Length of the member key prefixes in a token. It is infeasible to find another key with the same
+/// prefix.
 const KEY_BYTES: usize = 16;
 
-/// A join token: its secret lets one node into a cluster, whose members it names.
+/// A join token. It identifies the members of a cluster, and its secret admits one node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Known to its holder alone.
+    /// The secret, which only the token's holder knows.
     pub secret: [u8; SECRET_BYTES],
-    /// Beginnings of the members' keys.
+    /// Prefixes of the members' keys.
     members: Vec<[u8; KEY_BYTES]>,
     /// Raft addresses of members.
     pub addrs: Vec<HostPort>,
 }
 
 impl JoinToken {
-    /// A token for the cluster of these members.
+    /// Creates a token for the cluster whose members have these keys.
     pub fn new(secret: [u8; SECRET_BYTES], keys: &[[u8; 32]], addrs: Vec<HostPort>) -> JoinToken {
         let beginning = |key: &[u8; 32]| std::array::from_fn(|at| key[at]);
         JoinToken { secret, members: keys.iter().map(beginning).collect(), addrs }
     }
 
-    /// Reads one.
+    /// Parses a token.
     ///
     /// # Errors
-    /// The text is none, or not the whole of it.
+    /// Returns an error if the text is not a complete token.
     pub fn parse(text: &str) -> Result<JoinToken, Problem> {
         let broken = || {
             problem!(
@@ -62,7 +64,7 @@ impl JoinToken {
         if token.text() == text.trim() { Ok(token) } else { Err(broken()) }
     }
 
-    /// The whole of it, secret included.
+    /// Returns the complete text of the token, including the secret.
     pub fn text(&self) -> String {
         let members = BASE64_URL_SAFE_NO_PAD.encode(self.members.concat());
         let addrs: Vec<String> = self.addrs.iter().map(ToString::to_string).collect();
@@ -72,7 +74,7 @@ impl JoinToken {
         format!("{KIND}.{}.{rest}", BASE64_URL_SAFE_NO_PAD.encode(secret))
     }
 
-    /// True for the key of a member that the token names.
+    /// Returns true if `key` belongs to a member listed in the token.
     pub fn names(&self, key: &[u8; 32]) -> bool {
         self.members.iter().any(|member| key.starts_with(member))
     }

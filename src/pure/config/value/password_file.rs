@@ -1,7 +1,8 @@
-//! `password_file` beside each `password`: the file that holds it, so that the configuration can be read by those who
-//! may not know it (SEC-35).
+//! Supports a `password_file` key as an alternative to each `password`, so that the configuration
+//! can be readable by users who must not know the password (SEC-35).
 //!
-//! The host reads the files; what they hold arrives with the environment, under [`variable`].
+//! The host reads the files and passes their contents along with the environment, under the name
+//! that [`variable`] returns.
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -21,19 +22,20 @@ const SECTIONS: [&str; 7] = [
 ];
 const KEYS: [&str; 2] = ["password", "password_previous"];
 
-/// Name under which the content of a file stands beside the variables of the environment, none of which has a blank.
+/// Returns the name under which a file's content is stored among the environment variables. It
+/// contains a space, so it cannot collide with a real variable.
 pub fn variable(file: &str) -> String {
     format!("file {file}")
 }
 
-/// The files that are named for passwords, as they are written there.
+/// Returns the password files that the configuration refers to, with the paths as written.
 pub(crate) fn named(mut tree: Node) -> Vec<String> {
     let mut found = Vec::new();
     each(&mut tree, &mut |_, _, node| found.extend(text(node)));
     found
 }
 
-/// Puts each password in the place of the file's name.
+/// Replaces each password file name with the password that the file contains.
 pub(crate) fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
     each(tree, &mut |path, has_password, node| {
         let file = text(node).unwrap_or_default();
@@ -56,8 +58,8 @@ fn text(node: &Node) -> Option<String> {
     node.value().as_str().map(str::to_owned)
 }
 
-/// Calls `act` with the path of each such key, whether the password stands beside it, and its value; the key is that of
-/// the password afterwards.
+/// Calls `act` for each password file key with its path, a flag that is true if the password itself
+/// is also set, and its value. Afterwards renames the key to that of the password.
 fn each(tree: &mut Node, act: &mut dyn FnMut(&str, bool, &mut Node)) {
     for section in SECTIONS {
         let found = section.split('.').try_fold(&mut *tree, |node, key| node.get_mut(key));

@@ -1,7 +1,9 @@
-//! Single values as Patroni reads them: booleans, numbers with units, and Python's spelling.
+//! Parses and formats scalar values as Patroni does: booleans, numbers with units, and Python's
+//! string forms.
 use serde_json::Value;
 
-/// `on/true/yes/1` and `off/false/no/0` in any case; absent for anything else.
+/// Parses `on/true/yes/1` and `off/false/no/0` case-insensitively. Returns `None` for anything
+/// else.
 pub fn parse_bool(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(flag) => Some(*flag),
@@ -41,8 +43,9 @@ fn unit(name: &str) -> Option<(Family, f64)> {
     UNITS.iter().find(|(n, ..)| *n == name).map(|(_, family, size)| (*family, *size))
 }
 
-/// A whole number: decimal (rounded), `0x` or octal `0…` and `0o…`, with a unit of `base`'s family if
-/// `base` names one. Without a unit the number counts in `base`.
+/// Parses an integer: decimal (rounded), hexadecimal (`0x`) or octal (`0…`, `0o…`). If `base` names
+/// a unit, the value may have a unit of the same family and is converted to `base`. A value without
+/// a unit is in `base`.
 pub fn parse_int(value: &Value, base: Option<&str>) -> Option<i64> {
     match value {
         Value::Number(n) => n.as_i64().or_else(|| n.as_f64().and_then(whole)),
@@ -93,8 +96,8 @@ fn whole(number: f64) -> Option<i64> {
     (rounded.abs() < 9.0e18).then_some(rounded as i64)
 }
 
-/// Text of a scalar as one would write it into a PostgreSQL file: `on`/`off` for booleans.
-/// Absent for null, lists and maps.
+/// Formats a scalar for a PostgreSQL configuration file, with `on` and `off` for booleans. Returns
+/// `None` for null, lists and maps.
 pub fn setting_text(value: &Value) -> Option<String> {
     match value {
         Value::Bool(true) => Some("on".into()),
@@ -105,8 +108,8 @@ pub fn setting_text(value: &Value) -> Option<String> {
     }
 }
 
-/// The same for the setting `name`. Where that is a command, `true` and `false` are programs: without quotes YAML takes
-/// them for booleans.
+/// Like [`setting_text`], but for the setting `name`. In a command setting, `true` and `false` name
+/// programs, although YAML parses them as booleans if they are unquoted.
 pub fn text_of_setting(name: &str, value: &Value) -> Option<String> {
     match value {
         Value::Bool(flag) if name.to_lowercase().ends_with("_command") => Some(flag.to_string()),
@@ -114,7 +117,7 @@ pub fn text_of_setting(name: &str, value: &Value) -> Option<String> {
     }
 }
 
-/// The text that Python's `str()` makes of a value; commands written for Patroni expect it in
+/// Formats a value as Python's `str()` does. Commands written for Patroni expect this form in their
 /// arguments.
 pub fn python_text(value: &Value) -> String {
     match value {
@@ -158,7 +161,8 @@ fn python_quoted(text: &str) -> String {
     out
 }
 
-/// Python's truth: what is empty, zero, false or null is false; the text `false` is true.
+/// Returns the truth value by Python's rules: empty, zero, false and null are false. The string
+/// `false` is true.
 pub fn python_truth(value: &Value) -> bool {
     match value {
         Value::Null => false,

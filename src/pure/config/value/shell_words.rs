@@ -1,8 +1,8 @@
-//! The words of a command in the configuration.
+//! Splits a configured command line into arguments.
 
-/// Splits as a shell does, but knows no comments, as Patroni knows none: a callback may be told a channel such as
-/// `#alerts`. A backslash at the end of a line joins it with the next. `None`: a quote is open, or nothing follows a
-/// backslash.
+/// Splits a command line by shell rules. As in Patroni, `#` does not start a comment, so a callback
+/// can be given a channel such as `#alerts`. A backslash at the end of a line continues the line.
+/// Returns `None` for an unterminated quote or a trailing backslash.
 pub fn split(command: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut rest = command.chars();

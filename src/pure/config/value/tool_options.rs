@@ -1,7 +1,7 @@
-//! Options of initdb, pg_basebackup and pg_rewind: Patroni's list and map shapes, made one.
+//! Parses the options of initdb, pg_basebackup and pg_rewind from Patroni's list and map forms.
 //!
-//! A list holds names and one-key maps, a map holds pairs; any scalar may be a value. A forbidden
-//! option is a fault in every spelling, also as the single token `name=value`.
+//! A list contains names and single-key maps, and a map contains pairs. Any scalar can be a value.
+//! A forbidden option is an error in every form, including the single token `name=value`.
 use serde_json::Value;
 
 use super::scalar::setting_text;
@@ -10,10 +10,10 @@ use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
 use crate::problem::{Problem, problem};
 
-/// Options of initdb that the operator may not set: Surus sets them.
+/// initdb options that the operator may not set, because Surus sets them.
 pub const INITDB_FORBIDDEN: [&str; 5] = ["pgdata", "nosync", "pwfile", "sync-only", "version"];
 
-/// Options of pg_basebackup that the operator may not set: Surus sets them, or they would not
+/// pg_basebackup options that the operator may not set, because Surus sets them or they would not
 /// produce a data directory.
 pub const BASEBACKUP_FORBIDDEN: [&str; 12] = [
     "pgdata",
@@ -30,8 +30,8 @@ pub const BASEBACKUP_FORBIDDEN: [&str; 12] = [
     "target",
 ];
 
-/// Options of pg_rewind that the operator may not set: Surus sets them, or they would change the
-/// outcome.
+/// pg_rewind options that the operator may not set, because Surus sets them or they would change
+/// the outcome.
 pub const REWIND_FORBIDDEN: [&str; 10] = [
     "target-pgdata",
     "source-pgdata",
@@ -45,7 +45,7 @@ pub const REWIND_FORBIDDEN: [&str; 10] = [
     "help",
 ];
 
-/// The options below `key` of `section`, in file order.
+/// Returns the options under `key` in `section`, in file order.
 pub fn command_options(section: &Section, key: &str, forbidden: &[&str]) -> Vec<CommandOption> {
     let Some(node) = section.filled(key) else { return Vec::new() };
     let mut options = Vec::new();
@@ -72,7 +72,7 @@ pub fn command_options(section: &Section, key: &str, forbidden: &[&str]) -> Vec<
     options
 }
 
-/// An item of a list: `name`, `name=value`, or `{name: value}`.
+/// Parses a list item: `name`, `name=value` or `{name: value}`.
 fn of_item(item: &Node) -> Result<CommandOption, Problem> {
     match &item.kind {
         Kind::Scalar(Value::String(text)) => Ok(of_token(text)),
@@ -87,7 +87,7 @@ fn of_item(item: &Node) -> Result<CommandOption, Problem> {
     }
 }
 
-/// A single token; leading dashes are tolerated.
+/// Parses a single token. Leading dashes are allowed.
 fn of_token(text: &str) -> CommandOption {
     let text = text.trim().trim_start_matches("--");
     match text.split_once('=') {
@@ -98,7 +98,8 @@ fn of_token(text: &str) -> CommandOption {
     }
 }
 
-/// A pair; `true` is the bare option, `false`, null and the empty text leave it out.
+/// Parses a name and value. `true` yields the bare option, while `false`, null and the empty string
+/// omit it.
 fn of_pair(name: &str, value: &Node) -> Result<Option<CommandOption>, Problem> {
     let name = name.trim().trim_start_matches("--").to_string();
     let Kind::Scalar(value) = &value.kind else {
@@ -114,7 +115,7 @@ fn of_pair(name: &str, value: &Node) -> Result<Option<CommandOption>, Problem> {
     })
 }
 
-/// Takes off one pair of shell quotes if the whole text is one quoted word.
+/// Removes one pair of shell quotes if the whole text is a single quoted word.
 fn unquoted(text: &str) -> String {
     let quoted = text.len() >= 2 && (text.starts_with('"') || text.starts_with('\''));
     match shlex::split(text) {

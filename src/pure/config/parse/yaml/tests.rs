@@ -34,7 +34,8 @@ fn words_that_only_look_like_values_stay_words() {
     assert_eq!(node.value(), expected);
 }
 
-/// The node went without a password, or with another one than was written. Source: patroni/patroni#2253.
+/// Otherwise the node would silently run without a password, or with a different one. Source:
+/// patroni/patroni#2253.
 #[test]
 fn a_text_that_yaml_takes_for_something_else_is_reported() {
     let said = |text: &str| {
@@ -55,7 +56,8 @@ fn a_text_that_yaml_takes_for_something_else_is_reported() {
     assert_eq!(said("a: {password: 110, name: '1.10', ratio: 0.90}\n"), [none(), none()]);
 }
 
-/// The file was refused, and the complaint showed the password. Hexadecimal ones look so now and then.
+/// A hexadecimal password occasionally looks like such a number. Rejecting the file would reveal
+/// the password in the error.
 #[test]
 fn a_word_that_would_be_an_endless_number_stays_a_word() {
     let (node, warnings) = read("a: {password: 12e345}\nb: -9e8765432\nc: .inf\nd: [.nan]\n");
@@ -64,7 +66,7 @@ fn a_word_that_would_be_an_endless_number_stays_a_word() {
     assert_eq!((node.value(), warnings), (expected, vec![]));
 }
 
-/// The node went without a password, or with half of it.
+/// Otherwise the node would silently run with an empty or truncated password.
 #[test]
 fn a_password_that_yaml_takes_for_a_comment_is_reported() {
     for cut in ["#qwe123", "&qwe123", "two words #3"] {

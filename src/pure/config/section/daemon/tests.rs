@@ -18,14 +18,14 @@ fn listening(text: &str) -> (String, u16, usize) {
 fn postgresql_may_listen_on_several_addresses() {
     let cases = [
         ("*:5433", "*", 5433),
-        // As for the REST interface and Raft.
+        // The same shorthand as for the REST API and Raft.
         (":5433", "*", 5433),
         ("10.0.0.1, 127.0.0.1:5433", "10.0.0.1,127.0.0.1", 5433),
         ("10.0.0.1,[::1]:5433", "10.0.0.1,::1", 5433),
         ("[::1],10.0.0.1:5433", "::1,10.0.0.1", 5433),
         ("[::1]:5433", "::1", 5433),
         ("10.0.0.1", "10.0.0.1", 5432),
-        // Without a port the last group of an IPv6 address is none.
+        // The last group of an IPv6 address is not mistaken for a port.
         ("127.0.0.1,::1", "127.0.0.1,::1", 5432),
         ("0.0.0.0,::", "0.0.0.0,::", 5432),
         ("fd00::1:5433,10.0.0.1", "fd00::1:5433,10.0.0.1", 5432),
@@ -39,7 +39,7 @@ fn postgresql_may_listen_on_several_addresses() {
     }
 }
 
-/// Templates write every key, with nothing behind those that were not chosen.
+/// Templates write every key and leave the unset ones empty.
 /// Spec: CK-6.
 #[test]
 fn what_a_template_leaves_empty_has_its_default() {
@@ -61,7 +61,8 @@ fn what_a_template_leaves_empty_has_its_default() {
     assert_eq!(read(json!({})).1, 0);
 }
 
-/// An empty login for the REST interface itself is a fault still: it would be open to every client.
+/// Empty credentials for the REST API itself remain an error, because the API would be open to
+/// every client.
 #[test]
 fn a_login_that_a_template_leaves_empty_is_none() {
     let read = |rest: &str| {
