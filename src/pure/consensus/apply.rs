@@ -1,8 +1,7 @@
-//! The replicated state, as far as it is applied here: committed entries become the cluster's
-//! state.
+//! Applies committed Raft entries to this node's copy of the replicated state.
 //!
-//! Invariant: entries are applied in their order, each once, and none that this version does not
-//! know.
+//! Invariant: entries are applied in order and exactly once, and an entry that this version does
+//! not understand is never applied.
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChangeType, Entry};
@@ -21,27 +20,30 @@ use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::legacy::Applier;
 use crate::config::Dynamic;
 
-/// The replicated state, and the configuration that is in force by it.
+/// The replicated state and the effective dynamic configuration derived from it.
 pub struct Agreed {
     cluster: ClusterState,
     applier: Applier,
     dynamic: Dynamic,
-    /// The version of the configuration that `dynamic` was parsed from; `None`: there is none yet.
+    /// The configuration version from which `dynamic` was parsed. `None` if there is no
+    /// configuration yet.
     dynamic_version: Option<u64>,
-    /// Entries up to here were committed in an earlier life: applying them again is no event.
+    /// Entries up to this index were committed in an earlier daemon run. Replaying them emits no
+    /// events.
     replayed_to: u64,
-    /// The own proposals whose outcome is waited for: the term of each, by its ticket.
+    /// The term of each of this node's proposals whose outcome is awaited, by ticket.
     proposed: BTreeMap<u64, u64>,
 }
 
-/// The consequences of an applied command for other parts.
+/// The effects of an applied command on other components.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Consequence {
-    /// An attempt to create the cluster failed.
+    /// True if an attempt to create the cluster failed.
     pub creation_failed: bool,
-    /// The cluster exists from now on.
+    /// True if the command created the cluster.
     pub created: bool,
-    /// A grant that this node proposed came too late for what had changed before it.
+    /// True if a grant that this node proposed was rejected because the state had changed in the
+    /// meantime.
     pub grant_refused: bool,
 }
 
@@ -67,15 +69,16 @@ impl Agreed {
         &self.dynamic
     }
 
-    /// The cluster was founded with this state.
+    /// Sets the initial state of a newly formed Raft cluster.
     pub fn begin(&mut self, cluster: ClusterState) {
         self.cluster = cluster;
     }
 
-    /// After a restart: the state of the log's snapshot; what was committed behind it comes again.
+    /// Restores the state from the log's snapshot after a restart. Entries committed after the
+    /// snapshot are applied again.
     ///
     /// # Errors
-    /// The snapshot is not known to this version.
+    /// Returns an error if this version cannot decode the snapshot.
     pub fn restore(&mut self, log: &MemoryLog) -> Result<(), Unknown> {
         self.replayed_to = log.hard_state.commit;
         let known = match serde_json::from_slice::<ClusterState>(&log.snapshot.data) {
@@ -90,28 +93,29 @@ impl Agreed {
         known
     }
 
-    /// A snapshot of the arbiter replaces everything.
+    /// Replaces the whole state with a snapshot from the arbiter.
     ///
     /// # Errors
-    /// It is not known to this version.
+    /// Returns an error if this version cannot decode the snapshot.
     pub fn install(&mut self, out: &mut Outbox, snapshot: &[u8]) -> Result<(), Unknown> {
         self.cluster = serde_json::from_slice(snapshot)
             .map_err(|error| Unknown::new("the snapshot of the cluster's state", error))?;
         self.applier = Applier::default();
         self.refresh_dynamic();
-        // It may hold what was proposed, and does not show that.
+        // The snapshot may include pending proposals, but does not show whether it does.
         self.proposed.clear();
         out.push(Output::Changed);
         Ok(())
     }
 
-    /// The arbiter of this term was asked for an entry, whose outcome is waited for by this ticket.
+    /// Records that the entry with this ticket was proposed to the arbiter of `term`, and that its
+    /// outcome is awaited.
     pub fn await_outcome(&mut self, ticket: u64, term: u64) {
         self.proposed.insert(ticket, term);
     }
 
-    /// Answers what was proposed before this term, now that an entry of it is committed: no earlier one comes any more,
-    /// and all that came are applied.
+    /// Fails the proposals from before `term`, now that an entry of `term` is committed. No further
+    /// entry of an earlier term can be committed, and all that were committed have been applied.
     fn lose_before(&mut self, out: &mut Outbox, term: u64) {
         self.proposed.retain(|ticket, proposed| {
             let is_lost = *proposed < term;
@@ -123,10 +127,10 @@ impl Agreed {
         });
     }
 
-    /// Applies the command in a normal entry of the node `own`'s log.
+    /// Applies the command in a normal Raft log entry on the node `own`.
     ///
     /// # Errors
-    /// It is not known to this version.
+    /// Returns an error if this version cannot decode the entry.
     pub fn commit_command(
         &mut self,
         own: RaftId,
@@ -178,10 +182,10 @@ impl Agreed {
         }
     }
 
-    /// Applies a membership change; whether the node `own` is a learner by it.
+    /// Applies a membership change. Returns true if it makes the node `own` a learner.
     ///
     /// # Errors
-    /// It is not known to this version.
+    /// Returns an error if this version cannot decode the entry.
     pub fn commit_membership(
         &mut self,
         (own, entry): (RaftId, &Entry),
@@ -225,7 +229,7 @@ impl Agreed {
         }
     }
 
-    /// The entry of this index is applied.
+    /// Records that the entry at `index` has been applied.
     pub fn advance(&mut self, out: &mut Outbox, index: u64) {
         self.cluster.applied = index;
         out.push(Output::Changed);
@@ -235,7 +239,7 @@ impl Agreed {
     pub(super) fn finish_upgrade(&mut self, log: &MemoryLog) {
         if self.applier.take_snapshot_request() {
             log.request_snapshot();
-            // The chosen state may have another configuration under the same version.
+            // The chosen state may have a different configuration with the same version.
             self.dynamic = self.cluster.dynamic();
         }
     }

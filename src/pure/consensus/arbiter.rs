@@ -1,4 +1,5 @@
-//! The arbiter: it exists while this node is the Raft leader, watches the lease, and decides.
+//! Implements the arbiter, which exists while this node is the Raft leader. It monitors the lease
+//! and decides who holds it next.
 use super::context::Context;
 use super::election::stopwatch::Timing;
 use super::election::{Choice, Creation, Election, LeaderSeen};
@@ -12,27 +13,27 @@ use crate::cluster::{Millis, RaftId};
 
 /// The arbiter of one term.
 pub struct Arbiter {
-    /// The lease from above, and the rounds that confirm it.
+    /// The arbiter's side of the lease, and the rounds that confirm it.
     pub(super) lease: lease::Arbiter,
-    /// The choice of the next holder.
+    /// The election of the next holder.
     pub(super) election: Election,
-    /// The care for the group.
+    /// The maintenance of the Raft group's membership.
     pub(super) membership: Membership,
-    /// The times of changes of the leader.
+    /// The timing of leader changes.
     timing: Timing,
 }
 
-/// The memory that every member keeps for the next decision.
+/// The observations that every member retains for the next decision.
 #[derive(Default)]
 pub struct Evidence {
-    /// The last leader's furthest position.
+    /// The last leader's highest reported position.
     pub seen: LeaderSeen,
     /// The last failure to create the cluster.
     pub creation: Creation,
 }
 
 impl Arbiter {
-    /// Of the term that was won now.
+    /// Creates the arbiter for a term that was won at `now`.
     pub fn new(term: u64, now: Millis) -> Arbiter {
         Arbiter {
             lease: lease::Arbiter::new(term, now),
@@ -42,7 +43,7 @@ impl Arbiter {
         }
     }
 
-    /// The command that is due for the lease now; called after every input.
+    /// Returns the lease command that is due now, if any. Called after every input.
     pub fn arbitrate(
         &mut self,
         ctx: &Context,
@@ -60,12 +61,13 @@ impl Arbiter {
         }
     }
 
-    /// The record of a change of leader that is due now; called after every input.
+    /// Returns the command that records a leader change, if one is due. Called after every input.
     pub fn time(&mut self, ctx: &Context, gossip: &Gossip) -> Option<Command> {
         self.timing.follow(ctx, gossip, self.election.collected_at())
     }
 
-    /// A new leader is being promoted, and nobody else could say how long that took.
+    /// Returns true while a new leader is being promoted and only this arbiter can measure how long
+    /// that takes.
     pub fn times_a_promotion(&self, now: Millis) -> bool {
         self.timing.is_open(now)
     }
@@ -111,7 +113,7 @@ impl Arbiter {
         }
     }
 
-    /// The cluster exists and has no leader.
+    /// Chooses a leader for an existing cluster that has none.
     fn choose_leader(
         &mut self,
         ctx: &Context,
@@ -134,7 +136,8 @@ impl Arbiter {
         }
     }
 
-    /// Only under the configuration by which the candidates were judged.
+    /// Builds a grant, which is valid only under the configuration version with which the
+    /// candidates were evaluated.
     fn grant(
         &mut self,
         ctx: &Context,
@@ -148,7 +151,8 @@ impl Arbiter {
         let epoch = ctx.cluster.epoch + 1;
         self.lease.granted(ctx.now, epoch);
         self.election.stop_asking();
-        // What only follows begins no timeline; the one for its promotion is reserved then.
+        // A standby leader starts no timeline. Its timeline is reserved when the cluster is
+        // promoted.
         let follows = ctx.cluster.only_follows(ctx.dynamic);
         let timeline = match begun_by_hand(ctx, gossip, holder) {
             _ if follows => 0,
@@ -169,20 +173,23 @@ impl Arbiter {
         })
     }
 
-    /// The grant came too late for what had changed before it: decide anew, at once.
+    /// Handles a grant that was rejected because the state had changed, by allowing a new decision
+    /// immediately.
     pub fn grant_refused(&mut self) {
         self.election.clear_proposal();
     }
 }
 
-/// The timeline of a server that a person has promoted in a pause: it leads on it, and begins no other one.
+/// Returns the timeline of a server that was promoted manually during a pause. The server leads on
+/// that timeline and starts no new one.
 fn begun_by_hand(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Option<u32> {
     let sql = gossip.facts_of(holder)?.sql.as_ref();
     let writes = sql.filter(|sql| ctx.cluster.is_paused() && !sql.in_recovery)?;
     Some(writes.timeline)
 }
 
-/// Newer than any that a member is on, and than any that an earlier leader may have begun.
+/// Returns a timeline that is newer than any member's timeline and any timeline that an earlier
+/// leader may have started.
 fn unused_timeline(ctx: &Context, seen: &LeaderSeen, gossip: &Gossip) -> u32 {
     let (seen, newest) = (seen.timeline(ctx.cluster), gossip.newest_timeline(ctx));
     seen.max(newest).max(ctx.cluster.timeline) + 1

@@ -1,63 +1,66 @@
-//! The read-only half of the consensus, as every part sees it.
+//! Defines the read-only state that all consensus components share.
 use super::raft::group::ELECTION_TICKS;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 
-/// Raft's ticks between two wakings of the node: what a tick decides is rarely due, and waking is
-/// what an idle node spends its time on.
+/// Number of Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate the CPU
+/// time of an idle node.
 pub const TICKS_AT_ONCE: u64 = 2;
 
 /// Identity and configuration of this node.
 pub struct Settings {
-    /// Drawn once for each state directory.
+    /// The Raft ID, which is generated once per state directory.
     pub id: RaftId,
-    /// This node, as the others shall know it; another after a reload.
+    /// The description that this node publishes to its peers. It may change on reload.
     pub member: Member,
-    /// Configured raft addresses of the others.
+    /// Configured Raft addresses of the other nodes.
     pub partners: Vec<String>,
-    /// Members beyond this number stay learners; at least 1.
+    /// Maximum number of voters, at least 1. Further members remain learners.
     pub voters_max: usize,
-    /// Randomness, as a value.
+    /// Seed for all random choices.
     pub seed: u64,
-    /// Tells this life of the daemon from every other.
+    /// A value that distinguishes this daemon run from all other runs.
     pub life: u64,
-    /// The ttl in ms that counts before there is a configuration.
+    /// The ttl in ms that applies until a dynamic configuration exists.
     pub first_ttl_ms: Millis,
 }
 
-/// The role of this node in Raft at the moment.
+/// This node's current role in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Role {
-    /// There is a group, and this node is in it.
+    /// True if this node belongs to a Raft group.
     pub is_inside: bool,
-    /// This node is the Raft leader.
+    /// True if this node is the Raft leader.
     pub is_arbiter: bool,
-    /// The Raft leader, and everything committed before its term is applied.
+    /// True if this node is the Raft leader and has applied everything that was committed before
+    /// its term.
     pub is_settled: bool,
-    /// The Raft leader as far as this node knows; 0: none.
+    /// The Raft leader as far as this node knows, or 0 if there is none.
     pub arbiter: RaftId,
 }
 
-/// The read-only half of a node's consensus.
+/// The read-only part of a node's consensus state.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// The node's own clock, in ms.
+    /// The local clock, in ms.
     pub now: Millis,
-    /// The wall clock, for texts; it decides nothing but the end of join tokens.
+    /// Wall-clock time. It is used in messages, and affects no decision except the expiry of join
+    /// tokens.
     pub wall: &'a str,
     /// Identity and configuration of this node.
     pub own: &'a Settings,
-    /// The replicated state, as far as it is applied here.
+    /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
-    /// The configuration in force, parsed.
+    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
     /// The role of this node in Raft.
     pub role: Role,
 }
 
 impl<'a> Context<'a> {
-    /// The ttl in force, in ms: the lease's, else the configuration's, else the file's.
+    /// Returns the effective ttl in ms, taken from the lease, else the dynamic configuration, else
+    /// the local file.
     pub fn ttl_ms(&self) -> Millis {
         match (&self.cluster.lease, &self.cluster.config) {
             (Some(lease), _) => lease.ttl_ms,
@@ -66,30 +69,30 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Time between two ticks, in ms: elections and heartbeats scale with the ttl in force. An
-    /// election (ten to twenty of Raft's ticks) must fit into what the holder has left of its lease
-    /// when the arbiter dies.
+    /// Returns the interval between two ticks in ms. Elections and heartbeats scale with the
+    /// effective ttl, because an election (10 to 20 Raft ticks) must fit into the remainder of the
+    /// holder's lease when the arbiter fails.
     pub fn tick_every(&self) -> Millis {
         TICKS_AT_ONCE * (self.ttl_ms() / 50).clamp(40, 250)
     }
 
-    /// A peer that is alive answers within this, in ms: a leader's heartbeats are less than half as
-    /// far apart.
+    /// Returns the time in ms within which a live peer responds. It is more than twice the Raft
+    /// leader's heartbeat interval.
     pub fn answer_ms_max(&self) -> Millis {
         ELECTION_TICKS as u64 * self.tick_every() / TICKS_AT_ONCE
     }
 
-    /// A write of the log that takes longer than this, in ms, is no longer just slow.
+    /// Returns the time in ms after which a Raft log write is considered stuck instead of slow.
     pub fn stuck_ms(&self) -> Millis {
         (2 * self.ttl_ms()).max(5000)
     }
 
-    /// Members beyond this number stay learners.
+    /// Returns the maximum number of voters. Further members remain learners.
     pub fn voters_max(&self) -> usize {
         self.dynamic.voters_max.unwrap_or(self.own.voters_max)
     }
 
-    /// True when this node holds the lease of this epoch, as far as is applied.
+    /// Returns true if `holder` holds the lease of `epoch` in the applied state.
     pub fn lease_is(&self, holder: RaftId, epoch: u64) -> bool {
         self.cluster.lease.as_ref().is_some_and(|l| l.holder == holder && l.epoch == epoch)
     }
@@ -101,7 +104,7 @@ impl<'a> Context<'a> {
 
 #[cfg(test)]
 impl Settings {
-    /// A node of this id.
+    /// Returns example settings for a node with this ID.
     pub fn example(id: RaftId) -> Settings {
         Settings {
             id,
@@ -126,7 +129,7 @@ pub struct Example {
 
 #[cfg(test)]
 impl Example {
-    /// Node 1, the arbiter of this cluster.
+    /// Returns an example in which node 1 is the arbiter of this cluster.
     pub fn of(cluster: ClusterState) -> Example {
         let role = Role { is_inside: true, is_arbiter: true, is_settled: true, arbiter: 1 };
         Example { own: Settings::example(1), dynamic: cluster.dynamic(), cluster, role }
@@ -160,12 +163,12 @@ mod tests {
         assert_eq!(times(Some(30_000), None).1, 500, "no election takes longer");
     }
 
-    /// The arbiter may be lost while a node stops, and so may the next one. Promise P7.
+    /// The arbiter may fail while a node is shutting down, and so may its successor. Promise P7.
     #[test]
     fn a_vote_can_be_given_up_after_two_elections() {
         let lease = Some(Lease::new(2, 4, 300_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, ..ClusterState::default() });
-        // The draw adds up to as many ticks again.
+        // Randomization can double the election timeout.
         let election_ms = 2 * example.at(0).answer_ms_max();
         assert!(VOTE_MS_MAX >= 2 * election_ms, "{election_ms}");
     }

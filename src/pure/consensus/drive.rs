@@ -1,4 +1,5 @@
-//! Work that an input may have made due in any part, and the way of its outputs to the next part.
+//! Runs the work that an input may have triggered in any component, and routes outputs between the
+//! components.
 use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::arbiter::Arbiter;
@@ -35,7 +36,7 @@ impl Consensus {
         self.targets.update(&context_of!(self), &self.gossip, &mut self.out);
     }
 
-    /// Raft's rounds until nothing is ready.
+    /// Processes Raft rounds until nothing is ready.
     fn drain(&mut self) {
         if !self.raft.is_ready() {
             return;
@@ -95,7 +96,7 @@ impl Consensus {
                 self.evidence.creation.failed(self.clock.now);
             }
             if consequence.created {
-                // What an earlier attempt wrote says nothing about this cluster.
+                // WAL positions from an earlier creation attempt are meaningless for this cluster.
                 self.evidence.seen = LeaderSeen::default();
             }
             if let Some(arbiter) = self.arbiter.as_mut().filter(|_| consequence.grant_refused) {
@@ -104,7 +105,8 @@ impl Consensus {
         } else {
             let (raft, gossip, out) = (&mut self.raft, &mut self.gossip, &mut self.out);
             let learns = self.agreed.commit_membership((own, entry), raft, gossip, out)?;
-            // The last vote stays: where the others stop, too, it is waited for no longer.
+            // The last voter keeps its vote. If the other nodes are stopping too, this node stops
+            // waiting to give it up.
             if learns || self.raft.voters() == [own] {
                 self.requests.vote_given_up(&mut self.out);
             }
@@ -112,7 +114,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// Stops for good; our own lease is not counted on any more.
+    /// Halts consensus permanently, and stops relying on this node's lease.
     pub(super) fn halt(&mut self, sentence: String) {
         if !self.out.is_halted() {
             self.holder.let_go(&mut self.out);
@@ -120,9 +122,9 @@ impl Consensus {
         }
     }
 
-    // ---- the arbiter
+    // ---- Arbiter
 
-    /// Notices that we became the arbiter, or stopped being one.
+    /// Detects that this node has become, or is no longer, the arbiter.
     fn watch_arbiter(&mut self) {
         if self.raft.leader_has_changed() {
             self.holder.arbiter_changed();
@@ -135,7 +137,7 @@ impl Consensus {
         } else if self.arbiter.as_ref().is_none_or(|arbiter| arbiter.lease.term() != term) {
             self.arbiter = Some(Arbiter::new(term, ctx.now));
             self.out.note(ConsensusEvent::BecameArbiter { term });
-            // What was received before our log knew whose the lease is.
+            // Replays the facts that were received before the local log showed who holds the lease.
             let known = self.gossip.received().values();
             known.for_each(|received| self.evidence.seen.note(&ctx, &received.facts));
         }
@@ -160,7 +162,7 @@ impl Consensus {
         }
     }
 
-    // ---- the members
+    // ---- Membership
 
     fn keep_membership(&mut self) {
         let ctx = context_of!(self);
@@ -195,7 +197,7 @@ impl Consensus {
         membership.asked_to_leave(&ctx, &mut Tools { raft, gossip, lease, out }, id);
     }
 
-    // ---- the way into a cluster
+    // ---- Forming or joining a cluster
 
     pub(super) fn about_founding(&mut self, from: RaftId, message: PeerMessage) {
         let Some(addr) = self.gossip.addr_of(&context_of!(self), from) else { return };
@@ -216,8 +218,8 @@ impl Consensus {
         }
     }
 
-    /// The cluster was founded and we are one of its first voters. The founder sends it to the
-    /// others, and stands for election at once.
+    /// Enters a newly formed cluster as one of its initial voters. The founder also sends the
+    /// genesis to the other voters and starts an election immediately.
     fn begin(&mut self, genesis: Genesis) {
         let log = MemoryLog::restore(HardState::default(), genesis.snapshot(), Vec::new());
         self.enter(genesis.cluster_id.clone(), 0, log);
@@ -235,7 +237,7 @@ impl Consensus {
         self.out.push(Output::Changed);
     }
 
-    /// The arbiter's first message reached us: we are in.
+    /// Completes joining after the arbiter's first message has arrived.
     pub(super) fn joined(&mut self, from: RaftId) {
         let status = self.gossip.greeting_of(from).map(|g| g.standing.clone());
         let Some(status) = status else { return };
@@ -250,7 +252,7 @@ impl Consensus {
         self.raft.enter(Group::new(self.own.id, log, 0, self.own.seed));
     }
 
-    /// After a restart: the log shows where we were.
+    /// Restores the state from the Raft log after a restart.
     pub(super) fn restore(&mut self, log: MemoryLog) {
         if let Err(unknown) = self.agreed.restore(&log) {
             self.halt(unknown.sentence());

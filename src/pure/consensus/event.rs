@@ -1,8 +1,8 @@
-//! Events of a node's consensus that are worth a sentence in the log.
+//! Defines the consensus events that are written to the daemon's log.
 //!
-//! The log prints the [`Display`](fmt::Display) of an event; code that depends on one (the
-//! simulator's checks, the tests) matches its value. So a sentence can be put better without a
-//! check that goes silent.
+//! The log prints an event's [`Display`](fmt::Display) form. Code that depends on an event, such as
+//! the simulator's checks and the tests, matches on its value. A message can therefore be reworded
+//! without silently disabling a check.
 use std::fmt;
 
 use crate::cluster::failover::data_loss::Loss;
@@ -13,64 +13,64 @@ use crate::cluster::state::{Decision, FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
-/// One event, as [`Output::Event`](super::io::Output::Event) carries it.
+/// An event, as carried by [`Output::Event`](super::io::Output::Event).
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsensusEvent {
-    /// The founding of a cluster waits for a change that only the operator can make.
+    /// Forming the Raft cluster is blocked until the operator intervenes.
     FoundingBlocked {
-        /// The obstacle, with the way out.
+        /// The obstacle and its remedy.
         waits_for: String,
     },
-    /// The cluster's first voters are fixed, and this node is one of them.
+    /// The initial voters are determined, and this node is one of them.
     Founded,
-    /// This node asks a member to be let into an existing cluster.
+    /// This node asked a member for admission to an existing cluster.
     JoinRequested {
-        /// The member's raft address.
+        /// The member's Raft address.
         addr: String,
-        /// Identity of the cluster.
+        /// ID of the cluster.
         cluster_id: String,
     },
     /// The arbiter's first message reached this node.
     Joined,
-    /// A member or the arbiter refused this node.
+    /// A member or the arbiter rejected this node's request to join.
     JoinRefused { reason: String },
-    /// A node outside was refused, because of its name.
+    /// A joining node was rejected because of its name.
     NameRefused {
-        /// The name, the member that has it, and the way out.
+        /// The name, the member that already has it, and the remedy.
         reason: String,
     },
     /// A Raft message was dropped before raft-rs saw it.
     MessageRejected {
-        /// The sender, and the fault of the message.
+        /// The sender, and what is wrong with the message.
         rejection: Problem,
     },
     /// This node became the Raft leader.
     BecameArbiter { term: u64 },
-    /// This node stepped down, because its log has not been written for too long.
+    /// This node stepped down because a write to its Raft log has been pending for too long.
     SteppedDown,
     /// The arbiter cannot reach a live member, and transfers Raft leadership to a voter that can.
     LinkFailed { member: String, successor: String },
-    /// All entries that were committed in this node's earlier life are applied again.
+    /// All entries that were committed in an earlier daemon run have been applied again.
     Replayed { index: u64 },
-    /// An entry was applied for the first time, and changed the state.
+    /// An entry was applied for the first time and changed the state.
     Applied { index: u64, command: Box<Command> },
-    /// An entry was applied for the first time, and its command was refused.
+    /// An entry was applied for the first time, and its command was rejected.
     Refused { index: u64, command: Box<Command>, why: Problem },
-    /// More is known of what a new leader lacks.
+    /// New information is available about the WAL that a new leader lacks.
     LossKnown { loss: Loss },
-    /// The arbiter proposes to remove a lost member, by the operator's order.
+    /// The arbiter proposed the removal of a lost member at the operator's request.
     RemovalProposed { name: String, id: RaftId },
-    /// The arbiter proposes to remove a member that came back under another id.
+    /// The arbiter proposed the removal of a member that has returned with a new ID.
     ForgottenRemovalProposed { id: RaftId },
-    /// The arbiter proposes to take the vote of a member that has not answered for long.
+    /// The arbiter proposed to demote a voter that has been unreachable for a long time.
     DeadVoterDemotionProposed { id: RaftId },
     /// A member was removed.
     MemberRemoved { name: String, id: RaftId },
-    /// A member became a voter, or else a learner.
+    /// A member became a voter or a learner.
     VoteChanged { name: String, votes: bool },
-    /// No arbiter answers this leader, and every member that could lead promised to wait.
+    /// This leader cannot reach an arbiter, and every member that could lead has promised to wait.
     FailsafeBegan,
-    /// An arbiter answers again, after so many ms.
+    /// An arbiter is reachable again after `ms` milliseconds.
     FailsafeEnded { ms: Millis },
 }
 
@@ -129,7 +129,7 @@ impl fmt::Display for ConsensusEvent {
     }
 }
 
-/// A command's name and its identifying fields, without its bulk.
+/// Formats a command as its name and identifying fields, without bulk data.
 struct Summary<'a>(&'a Command);
 
 impl fmt::Display for Summary<'_> {
@@ -215,8 +215,8 @@ fn nobody_eligible(f: &mut fmt::Formatter<'_>, decision: &Decision) -> fmt::Resu
     write!(f, "nobody may lead: {}", why.collect::<Vec<_>>().join(", "))
 }
 
-/// The standbys of which one may lead next. For a moment there is none while one leaves a quorum: commits may be held by
-/// that one alone.
+/// Formats the standbys from which the next leader may be chosen. The set is briefly empty while a
+/// standby leaves a quorum, because some commits may exist only on that standby.
 fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
     let (leader, standbys) = (&sync.leader, sync.sync_standby.join(", "));
     match sync.quorum {

@@ -1,11 +1,11 @@
-//! Raft as a value: an input goes in, writes and messages come out.
+//! Implements consensus as a pure state machine that maps inputs to writes and messages.
 //!
-//! [`Consensus`] is the whole of a node's agreement with the others: founding, Raft, lease,
-//! arbiter. The host and the simulator both drive it through [`io::Input`] and carry out its
-//! [`io::Output`]s, which [`io::Step::persist`] gives out. It is made of parts; each owns its
-//! fields, reads the rest through a [`context::Context`], and puts its outputs into an
-//! [`io::Outbox`]. This file, `input`, `drive`, `links` and `renewal` are the only ones that see
-//! all of them, and decide nothing themselves.
+//! [`Consensus`] covers all agreement between nodes: forming the Raft cluster, Raft itself, the
+//! lease and the arbiter. The host and the simulator both drive it with [`io::Input`] and execute
+//! the [`io::Output`]s that [`io::Step::persist`] returns. It consists of components. Each
+//! component owns its fields, reads shared state through a [`context::Context`], and writes its
+//! outputs to an [`io::Outbox`]. Only this module, `input`, `drive`, `links` and `renewal` access
+//! all components, and they make no decisions themselves.
 mod apply;
 mod arbiter;
 pub mod context;
@@ -48,30 +48,31 @@ use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 use crate::view::{Heard, Reports, View};
 
-/// A node's agreement with the others.
+/// The consensus state machine of one node.
 pub struct Consensus {
     own: Settings,
     clock: Clock,
-    /// This node's place in the Raft group.
+    /// This node's participation in the Raft group.
     raft: Raft,
     /// The replicated state.
     agreed: Agreed,
-    /// The way into a cluster, and which one it is.
+    /// The state of forming or joining a cluster, and the identity of that cluster.
     joining: Joining,
-    /// Greetings, facts and books of the peers.
+    /// The handshakes, facts and address books of the peers.
     gossip: Gossip,
     /// Reports of members that only the arbiter reaches.
     relayed: Relayed,
-    /// The own requests to the group.
+    /// This node's requests to the Raft group.
     requests: Requests,
     targets: Targets,
-    /// The lease from below.
+    /// The holder's side of the lease.
     holder: Holder,
-    /// The lease from above; `None`: this node is not the arbiter.
+    /// The arbiter's side of the lease. `None` unless this node is the arbiter.
     arbiter: Option<Arbiter>,
-    /// The memory that every member keeps for the next decision.
+    /// The observations that every member retains for the next decision.
     evidence: Evidence,
-    /// The start of this life and the last entry that the log had then; `None`: this node was in no cluster before.
+    /// The start time of this daemon run and the last Raft log index at that time. `None` if this
+    /// node was not in a cluster before.
     returned: Option<(Millis, u64)>,
     out: Outbox,
 }
@@ -79,11 +80,11 @@ pub struct Consensus {
 /// The time of the last input.
 struct Clock {
     now: Millis,
-    /// For texts only.
+    /// Wall-clock time, used only in messages.
     wall: String,
 }
 
-/// The read-only half; a macro, so that only these fields are borrowed.
+/// Builds the read-only context. This is a macro so that only these fields are borrowed.
 macro_rules! context_of {
     ($consensus:ident) => {
         Context {
@@ -128,49 +129,52 @@ impl Consensus {
         consensus
     }
 
-    /// The wall clock, for texts; it decides nothing but the end of join tokens.
+    /// Sets the wall-clock time. It is used in messages, and affects no decision except the expiry
+    /// of join tokens.
     pub fn set_wall(&mut self, wall: String) {
         self.clock.wall = wall;
     }
 
-    /// The file was read again: tags or addresses may be others.
+    /// Updates this node's description after a configuration reload, which may have changed tags or
+    /// addresses.
     pub fn set_member(&mut self, member: Member) {
-        // No file names a key.
+        // The configuration file never contains a key.
         self.own.member = Member { key: member.key.or(self.own.member.key), ..member };
         self.requests.member_changed();
     }
 
-    /// This node has another key, which it proves on every connection: the log is to name it.
+    /// Sets this node's new key, with which it authenticates on every connection, and arranges for
+    /// it to be recorded in the Raft log.
     pub fn set_key(&mut self, key: NodeKey) {
         self.own.member.key = Some(key);
         self.requests.member_changed();
     }
 
-    /// A guard that is armed for this epoch stops PostgreSQL at this deadline or earlier, and none
-    /// that the host does not know of may be armed.
+    /// Records that any guard armed for `epoch` stops PostgreSQL by `deadline` at the latest, and
+    /// that no guard unknown to the host can be armed.
     pub fn guard_is_bound(&mut self, epoch: u64, deadline: Millis) {
         self.holder.guard_is_bound(epoch, deadline);
     }
 
-    /// As [`Holder::reserve`](lease::Holder::reserve).
+    /// See [`Holder::reserve`](lease::Holder::reserve).
     pub fn reserve(&mut self, reserve_ms: Millis) -> Option<Millis> {
         self.holder.reserve(reserve_ms)
     }
 
-    /// Time until the next [`Input::Tick`], in ms. One comes when the lease may be declared over: each ms after that is
-    /// one without a leader.
+    /// Returns the time until the next [`Input::Tick`], in ms. A tick is scheduled for the moment
+    /// when the lease may be declared expired, because any delay extends the time without a leader.
     pub fn tick_every(&self) -> Millis {
         let every = self.context().tick_every();
         let end = self.lease_not_before().map_or(0, |(_, not_before)| not_before);
         if end > self.clock.now { every.min(end - self.clock.now) } else { every }
     }
 
-    /// The ttl in force, in ms.
+    /// Returns the effective ttl in ms.
     pub fn ttl_ms(&self) -> Millis {
         self.context().ttl_ms()
     }
 
-    /// The ttl that renewals of the lease carry, in ms: at once a shorter one that is about to be in force.
+    /// Returns the ttl that lease renewals carry, in ms. A pending shorter ttl applies immediately.
     pub fn counted_ms(&self) -> Millis {
         self.cluster().lease.as_ref().map_or_else(|| self.ttl_ms(), |lease| lease.counted_ms())
     }
@@ -191,17 +195,17 @@ impl Consensus {
         self.raft.group()
     }
 
-    /// Addresses to keep connections to.
+    /// Returns the addresses to maintain connections to.
     pub fn targets(&self) -> &[String] {
         self.targets.addrs()
     }
 
-    /// Whose key is whose. Both ends of a connection have to be known to the other by it.
+    /// Returns the members' keys. Each end of a connection must recognize the other end by its key.
     pub fn known_keys(&self) -> &KnownKeys {
         self.targets.keys()
     }
 
-    /// The latest facts of every member that sent any; our own included.
+    /// Returns the latest facts of every member that has sent any, including this node.
     pub fn heard(&self) -> &BTreeMap<RaftId, Heard> {
         self.gossip.received()
     }
@@ -212,17 +216,18 @@ impl Consensus {
         Reports::new(self.id(), self.heard(), now, self.dynamic().ttl_ms, deadline)
     }
 
-    /// Returns the time (own clock) at which this daemon started.
+    /// Returns the time on the local clock at which this daemon started.
     pub fn started_at(&self) -> Millis {
         self.gossip.started_at
     }
 
-    /// How far the present leader, or the last one, was heard to be, as far as that binds the next one.
+    /// Returns the last reported position of the current or most recent leader, if it constrains
+    /// the next leader.
     pub fn last_leader(&self) -> LastLeader {
         self.evidence.seen.last_leader(self.cluster())
     }
 
-    /// The members that this node has no connection to.
+    /// Returns the members to which this node has no connection.
     pub fn disconnected(&self) -> impl Iterator<Item = RaftId> {
         let members = self.cluster().members.keys().copied();
         members.filter(|id| *id != self.id() && !self.gossip.is_connected(*id))
@@ -232,9 +237,10 @@ impl Consensus {
         self.joining.record()
     }
 
-    /// Settled arbiter only: the lease in force and until when (own clock) it must be respected.
-    /// Before, a longer ttl may be in its log that it has not applied yet, and it declares no lease
-    /// over, nor while the cluster is paused.
+    /// Returns the current lease's epoch and the local time until which it must be respected.
+    /// Returns `None` unless this node is a settled arbiter, because its log may otherwise contain
+    /// a longer ttl that is not applied yet. An arbiter declares no lease expired before it has
+    /// settled, or while the cluster is paused.
     pub fn lease_not_before(&self) -> Option<(u64, Millis)> {
         let may_end = self.raft.role().is_settled && !self.cluster().is_paused();
         let arbiter = self.arbiter.as_ref().filter(|_| may_end)?;
@@ -242,19 +248,20 @@ impl Consensus {
         Some((lease.epoch, arbiter.lease.not_before(lease.epoch, lease.ttl_ms)))
     }
 
-    /// Epoch and deadline of our own lease, if we hold one that is alive, and know what was agreed
-    /// on under it.
+    /// Returns the epoch and deadline of this node's lease if it is valid and this node has applied
+    /// what was agreed under it.
     pub fn live_lease(&self, now: Millis) -> Option<(u64, Millis)> {
         self.holder.live_lease(now, self.cluster().applied)
     }
 
-    /// The same, whatever is known: until then writes may be acknowledged.
+    /// Like [`Consensus::live_lease`], but regardless of what has been applied. Writes may be
+    /// acknowledged until this deadline.
     pub fn write_deadline(&self, now: Millis) -> Option<(u64, Millis)> {
         self.holder.write_deadline(now)
     }
 
-    /// True for at most a ttl after the start, until this node knows what was agreed on while it was away: a pause, for
-    /// example.
+    /// Returns true until this node has caught up with what was agreed while it was down, such as a
+    /// pause, but for at most one ttl after startup.
     pub fn is_returning(&self, now: Millis) -> bool {
         self.returned.is_some_and(|(since, last)| {
             let knows_all = self.raft.quorum_at() != 0 && self.cluster().applied >= last;
@@ -262,12 +269,14 @@ impl Consensus {
         })
     }
 
-    /// True when another member could take over from us, the holder, that does not write.
+    /// Returns true if another member could take over from this node, which holds the lease but is
+    /// not writing.
     pub fn another_can_lead(&self) -> bool {
         election::another_can_lead(&self.context(), &self.gossip, &self.evidence.seen)
     }
 
-    /// The member that would lead next if these were the facts of all that answered, and no order counted.
+    /// Returns the member that would become the leader if `fresh` gave the facts of all reachable
+    /// members and no operator request applied.
     pub fn next_leader<'a>(
         &'a self,
         fresh: impl Fn(RaftId) -> Option<&'a Facts>,
@@ -275,7 +284,8 @@ impl Consensus {
         election::next_leader(&self.context(), &self.evidence.seen, fresh)
     }
 
-    /// The view of this node's consensus at `now`; cheap enough for every change.
+    /// Returns a view of this node's consensus state at `now`. It is cheap enough to call after
+    /// every change.
     pub fn view(&self, now: Millis) -> View {
         let shown = Shown {
             ctx: self.context(),

@@ -9,7 +9,8 @@ use crate::consensus::recovery::snapshot_file::Saved;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Node 1 leads, and creates the cluster where there is none; entries up to 9 were committed before its restart.
+/// Node 1 holds the lease for creating the cluster. Entries up to index 9 were committed before its
+/// restart.
 fn agreed(initialize: Initialize) -> Agreed {
     let key = Some(NodeKey([7; 32]));
     let member = |name: &str| Member { name: name.into(), key, ..Member::default() };
@@ -19,7 +20,7 @@ fn agreed(initialize: Initialize) -> Agreed {
     Agreed { cluster, replayed_to: 9, ..Agreed::default() }
 }
 
-/// The consequences at node 1 of this entry, and what it tells.
+/// Applies this entry on node 1, and returns the consequences and the outputs.
 fn commit(
     agreed: &mut Agreed,
     index: u64,
@@ -71,8 +72,8 @@ fn each_part_learns_of_the_commands_that_concern_it() {
     assert_eq!(follows(done(), 1, refused), (false, false, false));
 }
 
-/// After a restart all entries come again. An answer is given on the node that was asked, where a
-/// caller waits for it.
+/// After a restart, all entries are applied again. The receipt is emitted only on the proposing
+/// node, and only if a caller waits for it.
 #[test]
 fn what_an_entry_did_is_told_once_and_answered_where_it_was_asked() {
     let told = |index, of, command: Command| {
@@ -121,7 +122,8 @@ fn a_vote_that_is_taken_is_told_once_and_its_node_knows() {
     assert_eq!((takes(10, 1), takes(10, 2), takes(9, 2)), ((true, 1), (false, 1), (false, 0)));
 }
 
-/// What is told as lost is proposed again: an order would be carried out twice.
+/// A proposal that is reported as lost is proposed again, so a false report would execute a request
+/// twice.
 #[test]
 fn only_what_is_in_no_log_is_told_as_lost() {
     let proposed = || {

@@ -12,7 +12,8 @@ fn cluster() -> ClusterState {
     ClusterState { initialize, members, epoch: 4, applied: 30, ..ClusterState::default() }
 }
 
-/// The command that is due at 9 s, and whether positions are asked for. Member 2 remembers this of the last leader.
+/// Returns the command that is due at 9 s, and whether WAL positions are requested. Member 2
+/// reports `last_leader`.
 fn next(
     arbiter: &mut Arbiter,
     cluster: ClusterState,
@@ -27,7 +28,7 @@ fn next(
     (command, outputs.is_ok_and(|outputs| !outputs.is_empty()))
 }
 
-/// Else the position of an earlier leader would bind the choice of the next one.
+/// Otherwise an earlier leader's position would constrain the choice of the next leader.
 #[test]
 fn the_end_of_a_lease_says_how_far_its_own_holder_was() {
     let ends = |epoch, on, last_pause| {
@@ -56,7 +57,7 @@ fn in_a_pause_only_a_leader_that_is_said_to_be_down_loses_its_lease() {
     assert!(!ends(Some(4), Some(Failsafe::default())), "the arbiter may have been suspended");
 }
 
-/// The leader leads on, and its renewals are answered again.
+/// The leader continues, and its renewals are confirmed again.
 #[test]
 fn a_pause_voids_the_end_that_was_proposed_before_it() {
     let is_ending = |pause| {
@@ -105,7 +106,8 @@ fn the_timeline_of_a_grant_was_neither_reserved_nor_seen() {
     assert_eq!((reserved(3), reserved(8)), (7, 9));
 }
 
-/// Else the log would take it for one that never led: its commits could be lost with it. Promise P2.
+/// Otherwise the Raft log would show the server as never having led, and its commits could be lost
+/// with it. Promise P2.
 #[test]
 fn a_server_that_was_promoted_by_hand_keeps_its_timeline() {
     let begun = |pause, in_recovery| {

@@ -1,4 +1,4 @@
-//! The decision: members ranked by the rules of `pure/cluster/rank.rs`, each with a verdict.
+//! Makes the election decision by ranking the members and recording a verdict for each.
 use std::collections::BTreeSet;
 
 use super::leader_seen::LeaderSeen;
@@ -11,7 +11,7 @@ use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 
-/// The best of those that answered, and the decision with its reasons.
+/// Returns the best member among the responders, and the decision with its reasons.
 pub fn decide(
     ctx: &Context,
     gossip: &Gossip,
@@ -32,7 +32,8 @@ pub fn decide(
     (winner, decision)
 }
 
-/// The member that would be chosen if these were the facts of all that answered, and no order counted.
+/// Returns the member that would be chosen if `fresh` gave the facts of all responders and no
+/// operator request applied.
 pub fn next_leader<'a>(
     ctx: &Context<'a>,
     seen: &LeaderSeen,
@@ -66,8 +67,9 @@ fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
     reason
 }
 
-/// True when another member could take over from us, the holder, that does not write, or whose PostgreSQL
-/// hangs. By what was last received: the arbiter asks anew.
+/// Returns true if this node holds the lease but is not writing or has a hanging PostgreSQL, and
+/// another member could take over. This is based on the last received facts. The arbiter requests
+/// current ones.
 pub fn another_can_lead(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bool {
     let holds = ctx.cluster.lease.as_ref().is_some_and(|lease| lease.holder == ctx.own.id);
     let writes = || {
@@ -99,7 +101,7 @@ fn election<'a>(
 ) -> Election<'a> {
     let request = ctx.cluster.failover.as_ref();
     let last = seen.last_leader(ctx.cluster);
-    // It was the last to be granted the lease, and it wrote.
+    // The last leader held the most recent lease and wrote under it.
     let led_on = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some(last.on);
     let newest = led_on.unwrap_or_else(|| seen.timeline(ctx.cluster));
     Election {
@@ -145,8 +147,8 @@ mod tests {
         assert_eq!(said(&cluster, Some("a"), None), idle);
     }
 
-    /// Member 1 was promoted by hand beside the leader of timeline 3. A member that was granted the
-    /// lease since may have begun another one.
+    /// Member 1 was promoted manually while the leader was on timeline 3. If another lease was
+    /// granted since, its holder may have started a newer timeline.
     #[test]
     fn no_leader_began_a_newer_timeline_than_the_last_one() {
         let example =
@@ -169,7 +171,7 @@ mod tests {
         assert_eq!(election(&told.at(2), &seen, &timelines, None).timeline, 6, "by the log");
     }
 
-    /// A cluster of the members 1 and 2, without a leader.
+    /// Returns a cluster with members 1 and 2 and no leader.
     fn two_members() -> ClusterState {
         let members = [1, 2].map(|id| (id, Member { name: format!("n{id}"), ..Member::default() }));
         ClusterState { members: members.into(), ..ClusterState::default() }
@@ -192,7 +194,7 @@ mod tests {
         assert_eq!([next(&[1, 2]), next(&[2]), next(&[])], [Some(1), Some(2), None]);
     }
 
-    /// The last leader was cut off before the log knew where its timeline began.
+    /// The last leader was partitioned before the switch point of its timeline was recorded.
     #[test]
     fn wal_that_the_last_leader_lacked_puts_no_member_ahead() {
         let epoch = 4;
@@ -210,7 +212,7 @@ mod tests {
         assert_eq!(next_leader(&example.at(1), &seen, fresh), Some(1), "by its name");
     }
 
-    /// A switchover for next week names no candidate today.
+    /// A switchover scheduled for next week does not determine today's candidate.
     #[test]
     fn an_order_counts_once_its_leader_has_handed_over() {
         let candidate = Some(String::from("n2"));
@@ -227,7 +229,8 @@ mod tests {
         assert_eq!((chosen(false), chosen(true)), (Some(1), Some(2)));
     }
 
-    /// Only a failover may lose commits. A switchover was ordered while a leader was there to send them. Promise P2.
+    /// Only a failover may lose commits. A switchover was requested while a leader was available to
+    /// send them. Promise P2.
     #[test]
     fn a_switchover_leads_to_a_synchronous_standby_alone() {
         let chosen = |leader: Option<&str>| {
@@ -249,7 +252,7 @@ mod tests {
         assert_eq!((chosen(Some("n3")), chosen(None)), (Some(1), Some(2)));
     }
 
-    /// What a member said before is not how far it is now. Promise P2.
+    /// A member's earlier report does not show its current position. Promise P2.
     #[test]
     fn only_a_member_that_was_asked_and_answered_is_chosen() {
         let members = [(2, Member { name: String::from("n2"), ..Member::default() })].into();
@@ -261,7 +264,7 @@ mod tests {
         assert_eq!((chosen([2].into()), chosen([].into())), (Some(2), None));
     }
 
-    /// Node 1 with these facts, beside a standby: could that lead in its place?
+    /// Returns whether a standby could take over from node 1, which has the facts `own`.
     fn can_give_way(holder: RaftId, own: Facts, is_connected: bool) -> bool {
         let lease = Some(Lease::new(holder, 4, 6_000, Purpose::Lead));
         let example = Example::of(ClusterState { lease, ..two_members() });

@@ -1,4 +1,5 @@
-//! The cluster does not exist yet: which member may create it, or adopt the data it has.
+//! Chooses the member that creates the cluster, or adopts its existing data, while the cluster does
+//! not exist yet.
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Ineligible, may_create};
 use crate::cluster::state::{Decision, Verdict};
@@ -9,37 +10,38 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 use crate::random;
 
-/// Time for which a new arbiter waits to know what lies in each member's data directory.
+/// Time for which a new arbiter waits for the members to report the contents of their data
+/// directories.
 const SURVEY_MS: Millis = 3000;
 
-/// The creation of the cluster, as this node has seen it fail.
+/// Tracks failed attempts to create the cluster, as observed by this node.
 #[derive(Default)]
 pub struct Creation {
-    /// The instant at which this node saw the last failure, by its own clock.
+    /// Local time at which this node observed the last failure.
     failed_at: Option<Millis>,
 }
 
-/// The arbiter's choice among the members while there is no cluster.
+/// The arbiter's choice while the cluster does not exist.
 pub enum Choice {
-    /// It is not known yet what lies everywhere.
+    /// The contents of some data directory are not known yet.
     Wait,
-    /// None of them can create it.
+    /// No member can create the cluster.
     Nobody(Decision),
-    /// The lease for the creation goes to this one, for this ttl in ms.
+    /// This member is granted the creation lease, with this ttl in ms.
     Creator(RaftId, Millis, Decision),
 }
 
 impl Creation {
-    /// An attempt failed now, by its entry.
+    /// Records that the entry of a failed attempt was applied at `now`.
     pub fn failed(&mut self, now: Millis) {
         self.failed_at = Some(now);
     }
 
-    /// Chooses the member that creates the cluster, once it is known what lies everywhere;
-    /// `won_at`: when this node became the arbiter.
+    /// Chooses the member that creates the cluster, once the contents of all data directories are
+    /// known. `won_at` is the time at which this node became the arbiter.
     pub fn choose(&mut self, ctx: &Context, gossip: &Gossip, won_at: Millis) -> Choice {
         if ctx.cluster.initialize_failure.is_some() {
-            // A snapshot shows the failure without its entry: the pause counts from here.
+            // A snapshot contains the failure but not its entry, so the backoff starts now.
             self.failed_at.get_or_insert(ctx.now);
         }
         let members: Vec<RaftId> =
@@ -55,10 +57,11 @@ impl Creation {
     }
 }
 
-/// (has data, timeline and position, preference, drawn, id): the greatest creates.
+/// The sort key (has data, timeline and LSN, preference, random value, ID). The member with the
+/// greatest key creates the cluster.
 type Score = (bool, (u32, Lsn), (bool, bool, bool), u64, RaftId);
 
-/// The members as they are known while one is chosen.
+/// What is known about the members during the choice.
 struct Survey<'a> {
     ctx: &'a Context<'a>,
     gossip: &'a Gossip,
@@ -89,8 +92,8 @@ impl Survey<'_> {
         self.gossip.recent(self.ctx, id)
     }
 
-    /// A member that restored a backup and was cut short goes on with it before another begins
-    /// anew.
+    /// Evaluates one member. A member that restored a backup and was interrupted is preferred to a
+    /// member that would start from scratch.
     fn judge(&self, id: RaftId) -> (Option<Score>, Verdict) {
         let name = self.ctx.cluster.name_of(id).unwrap_or("?").to_string();
         let no = |rule: &str| {
@@ -115,7 +118,8 @@ impl Survey<'_> {
                 false => "waits: the last attempt to create the cluster failed on another node",
             });
         }
-        // After a failure it is drawn: two members that cannot would else take turns for ever.
+        // After a failure the choice is randomized. Otherwise two members that cannot create the
+        // cluster would alternate indefinitely.
         let failure = self.ctx.cluster.initialize_failure.as_ref();
         let drawn = failure.map_or(0, |f| random::from_text(&format!("{name} {}", f.attempts)));
         let lowest_first = failure.is_none()
@@ -140,10 +144,11 @@ impl Survey<'_> {
         (Some((has_data, at, preference, drawn, id)), verdict)
     }
 
-    /// True when the cluster begins with what lies there; and where that ends.
+    /// Returns whether the cluster would start from this member's existing data, and the position
+    /// at which that data ends.
     ///
     /// # Errors
-    /// The reason why it may not begin there.
+    /// Returns the reason why the cluster cannot be created on this member.
     fn data_to_begin_with(&self, facts: &Facts) -> Result<(bool, (u32, Lsn)), Problem> {
         let no = |rule: &str| Err(rule.into());
         match &facts.data {
@@ -185,12 +190,14 @@ impl Survey<'_> {
         }
     }
 
-    /// A member that has a copy of a cluster that is there already: no new one is made beside it.
+    /// Returns a member that has the data of an existing cluster. No new cluster is created while
+    /// there is one.
     fn holds_data(&self) -> Option<&str> {
         self.member_with(|facts| matches!(facts.data, DataDirectory::Present { .. }))
     }
 
-    /// A member that answers, and still looks: the cluster may have to begin with what it finds.
+    /// Returns a reachable member that is still inspecting its data directory. The cluster may have
+    /// to start from the data that it finds.
     fn has_not_looked(&self) -> Option<&str> {
         self.member_with(|facts| facts.has_postgres && facts.data == DataDirectory::Unknown)
     }
@@ -201,8 +208,9 @@ impl Survey<'_> {
         self.ctx.cluster.name_of(*member)
     }
 
-    /// Attempts to create the cluster are spaced out: 2, 4, 8 … 60 s, whichever node made the last
-    /// one. Nodes that take turns would else never pause.
+    /// Returns true once the backoff after the last failed attempt has elapsed. The backoff is 2,
+    /// 4, 8 and up to 60 s, regardless of which node made the attempt. Otherwise nodes that
+    /// alternate would never pause.
     fn backed_off(&self) -> bool {
         let Some(failure) = &self.ctx.cluster.initialize_failure else { return true };
         let attempts = failure.attempts;

@@ -1,13 +1,14 @@
-//! The last leader's furthest position, as every member remembers it.
+//! Tracks the last leader's highest reported WAL position on every member.
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::ClusterState;
 use crate::consensus::context::Context;
 
-/// The furthest position of a leader by its own facts, and the newest timeline that any member was
-/// on. Kept by each member: the arbiter may be gone with the leader, and by the time that another
-/// is, the leader may answer as a standby already. The entry that ends the lease keeps it for good.
+/// The highest position that a leader has reported, and the newest timeline that any member has
+/// been on. Every member tracks these, because the arbiter may fail together with the leader, and
+/// the leader may already report as a standby by the time a new arbiter is elected. The entry that
+/// ends the lease records the position durably.
 #[derive(Default)]
 pub struct LeaderSeen {
     last: LastLeader,
@@ -17,12 +18,12 @@ pub struct LeaderSeen {
 }
 
 impl LeaderSeen {
-    /// The newest timeline that any member was on; 0: none is known.
+    /// Returns the newest timeline that any member has been on, or 0 if none is known.
     pub fn timeline(&self, cluster: &ClusterState) -> u32 {
         if self.timeline < cluster.binds_from { 0 } else { self.timeline }
     }
 
-    /// As far as it bounds what may be lost.
+    /// Returns the last leader's position, if it still limits data loss.
     pub fn last_leader(&self, cluster: &ClusterState) -> LastLeader {
         self.last.binding(cluster)
     }
@@ -32,7 +33,8 @@ impl LeaderSeen {
         self.recovering == Some((cluster.epoch, id))
     }
 
-    /// Remembers how far the holder is, for judging lag when it is gone.
+    /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
+    /// fails.
     pub fn note(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
@@ -45,14 +47,14 @@ impl LeaderSeen {
             }
         }
         let Some(sql) = &facts.sql else { return };
-        // A leader that writes may do so by an entry that this node has not applied yet.
+        // A leader that writes may do so because of an entry that this node has not applied yet.
         if ctx.cluster.only_follows(ctx.dynamic) && sql.in_recovery {
             return;
         }
         self.timeline = self.timeline.max(sql.timeline);
         let lease = ctx.cluster.lease.as_ref().filter(|lease| lease.holder == facts.raft_id);
         if let Some(lease) = lease.filter(|_| !sql.in_recovery) {
-            // What an earlier leader wrote beyond this one's beginning is given up.
+            // WAL that an earlier leader wrote beyond this leader's switch point is abandoned.
             let before = self.last;
             self.last = facts.as_leader(lease.epoch);
             if (before.epoch, before.on) == (self.last.epoch, self.last.on) {
@@ -61,7 +63,8 @@ impl LeaderSeen {
         }
     }
 
-    /// Takes over what another member remembers: this one may have begun again since, or joined.
+    /// Adopts another member's record if it is newer. This node may have restarted or joined since
+    /// the leader reported.
     fn learn(&mut self, theirs: LastLeader) {
         let order = |last: &LastLeader| (last.epoch, last.on, last.at);
         if order(&theirs) > order(&self.last) {
@@ -122,7 +125,8 @@ mod tests {
         assert_eq!(says(1, true, 9, 0), (4, 4, 450, 9), "a standby has seen a newer timeline");
     }
 
-    /// Where the disk hangs, the log says for a while that this cluster follows another one. Promise P2.
+    /// If the local disk hangs, the applied state shows a standby cluster for some time after the
+    /// promotion. Promise P2.
     #[test]
     fn a_leader_that_writes_counts_before_the_log_knows_it() {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));

@@ -1,9 +1,9 @@
-//! The election of the next holder: fresh positions are collected, and one entry decides. It holds
-//! the grant, its epoch, and a verdict per member.
+//! Elects the next lease holder. The arbiter collects current WAL positions, and then decides with
+//! a single entry that contains the grant, its epoch and a verdict for each member.
 //!
-//! `decide` ranks what was collected, `leader_seen` remembers how far the last leader was,
-//! `starting` waits for a member with more WAL, and `initializer` chooses while the cluster does
-//! not exist yet.
+//! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
+//! `starting` waits for a member with more WAL, and `initializer` chooses a member while the
+//! cluster does not exist yet.
 mod decide;
 mod initializer;
 mod leader_seen;
@@ -26,49 +26,51 @@ use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
 
-/// Time for which fresh positions are waited for: doubled while a member does not answer, up to the
-/// most. A PostgreSQL under load answers, but not at once.
+/// Initial time to wait for current positions. It doubles, up to the maximum, while a member does
+/// not respond, because PostgreSQL may respond slowly under load.
 const ASK_MS: Millis = 400;
 const ASK_MS_MAX: Millis = 6400;
-/// A standby that was as far as any other when it was last heard is waited for this long at most, counted from then and
-/// from the question.
+/// Maximum wait for a standby that was at least as far ahead as any other at its last report.
+/// Measured both from its last message and from the request.
 const FURTHEST_MS: Millis = 2000;
 /// Time to wait for the candidate that an operator named, if it is not connected (it may have just
 /// restarted) or is alive but slow to report its position.
 const NAMED_MS: Millis = 2000;
-/// Synchronous standbys that have answered, and still stream from the last leader, are waited for this long at most.
+/// Maximum wait for synchronous standbys that have responded but are still streaming from the last
+/// leader.
 const DETACH_MS: Millis = 1000;
-/// A decision without a winner is taken again after this long, or when a fact changed.
+/// Interval after which a decision without a winner is repeated, unless a fact changes earlier.
 const AGAIN_MS: Millis = 1000;
-/// A proposal that was not applied is repeated after this long.
+/// Interval after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
 
-/// The election of a holder, while this node is the arbiter.
+/// The state of a lease holder election while this node is the arbiter.
 pub struct Election {
     round: u64,
     asking: Option<Asking>,
     ask_ms: Millis,
     proposed_at: Option<Millis>,
-    /// The time at which the positions for the last decision were there.
+    /// The time at which the positions for the last decision were complete.
     collected_at: Option<Millis>,
     /// The verdicts of the last decision without a winner, and its time.
     last_outcome: Option<(String, Millis)>,
     start_wait: StartWait,
 }
 
-/// A round of questions for fresh positions.
+/// One round of requests for current positions.
 struct Asking {
     round: u64,
     since: Millis,
     until: Millis,
     waits_for: BTreeSet<RaftId>,
-    /// Members that have answered: what they sent since is newer still.
+    /// Members that have responded. Any facts that they sent later are even newer.
     answered: BTreeSet<RaftId>,
 }
 
 impl Asking {
-    /// True while a standby has not answered that was as far as those that have, when it was last heard. It is there,
-    /// but slow, and what it alone has received would be lost.
+    /// Returns true while a live standby has not responded although, at its last report, it was at
+    /// least as far ahead as all responders. Deciding without it could lose WAL that only it has
+    /// received.
     fn lacks_the_furthest(&self, ctx: &Context, gossip: &Gossip) -> bool {
         let place = |id: &RaftId| {
             let facts = may_lead(ctx.cluster.members.get(id)?, gossip.facts_of(*id)).ok()?;
@@ -87,7 +89,7 @@ impl Asking {
 }
 
 impl Election {
-    /// Of an arbiter from now on; rounds are numbered on from the time.
+    /// Creates the election state of a new arbiter. Round numbers start at the current time.
     pub fn new(now: Millis) -> Election {
         Election {
             round: now,
@@ -100,7 +102,7 @@ impl Election {
         }
     }
 
-    /// A lease is in force: nothing is to be elected.
+    /// Resets the election because a lease is held.
     pub fn rest(&mut self) {
         self.asking = None;
         self.ask_ms = ASK_MS;
@@ -109,22 +111,23 @@ impl Election {
         self.start_wait = StartWait::default();
     }
 
-    /// The time at which the positions for the last decision were there; `None`: nothing is elected.
+    /// Returns the time at which the positions for the last decision were complete, or `None` if no
+    /// election is in progress.
     pub fn collected_at(&self) -> Option<Millis> {
         self.collected_at
     }
 
-    /// Nothing is proposed any more: the next proposal need not wait.
+    /// Forgets the pending proposal, so that the next proposal need not wait.
     pub fn clear_proposal(&mut self) {
         self.proposed_at = None;
     }
 
-    /// A proposal is under way, and not yet overdue.
+    /// Returns true if a proposal is in flight and not yet overdue.
     pub fn has_proposed(&self, now: Millis) -> bool {
         self.proposed_at.is_some_and(|at| now < at + REPEAT_MS)
     }
 
-    /// True when a proposal may be made now; then it counts as made.
+    /// Returns true if a proposal may be made now, and in that case records it as made.
     pub fn may_propose(&mut self, now: Millis) -> bool {
         let may = !self.has_proposed(now);
         if may {
@@ -137,8 +140,8 @@ impl Election {
         self.asking = None;
     }
 
-    /// Fresh positions of all connected members are there, and final, or were waited for long enough;
-    /// asks for them.
+    /// Returns true once the final positions of all connected members have arrived or the wait has
+    /// timed out. Requests the positions if no round is in progress.
     pub fn has_collected(&mut self, ctx: &Context, gossip: &mut Gossip, out: &mut Outbox) -> bool {
         let members = ctx.cluster.members.iter();
         let reachable: BTreeSet<RaftId> = members
@@ -199,7 +202,8 @@ impl Election {
         self.asking = Some(Asking { round, since, until, waits_for: members, answered });
     }
 
-    /// The best of those that answered, and why; the next decision asks anew.
+    /// Returns the best member among the responders, and the decision with its reasons. The next
+    /// decision starts a new round.
     pub fn decide(
         &mut self,
         ctx: &Context,
@@ -215,7 +219,8 @@ impl Election {
         (winner, decision)
     }
 
-    /// The entry that no member is eligible; `None` when the last one gave the same reasons.
+    /// Returns the command that records that no member is eligible, or `None` if the last such
+    /// decision gave the same reasons.
     pub fn nobody(&mut self, ctx: &Context, decision: Decision) -> Option<Command> {
         let found = summary(&decision.verdicts);
         let repeats = self.last_outcome.as_ref().is_some_and(|(old, _)| *old == found);
@@ -226,7 +231,7 @@ impl Election {
     }
 }
 
-/// Asks one member, which may be this node, for fresh facts.
+/// Requests current facts from one member, which may be this node.
 fn question(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (RaftId, u64)) {
     if id == ctx.own.id {
         gossip.asked(out, None, round);
@@ -235,7 +240,7 @@ fn question(ctx: &Context, gossip: &mut Gossip, out: &mut Outbox, (id, round): (
     }
 }
 
-/// The member that is to lead by the order in force.
+/// Returns the candidate named by the active operator request.
 fn named(ctx: &Context) -> Option<RaftId> {
     let name = ctx.cluster.order_in_force()?.candidate.as_deref()?;
     ctx.cluster.member_named(name).filter(|(_, member)| !member.witness).map(|(id, _)| id)

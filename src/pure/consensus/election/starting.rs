@@ -25,15 +25,17 @@ pub struct StartWait {
 /// A member that is worth waiting for.
 struct Awaited<'a> {
     name: &'a str,
-    /// Its control file proves that it has more WAL. Otherwise that is unknown until it runs.
+    /// True if the member's control file proves that it has more WAL. Otherwise that is unknown
+    /// until it runs.
     is_proven: bool,
-    /// The longest wait for it, counted from the beginning of the wait.
+    /// The maximum wait for the member, measured from the start of the wait.
     limit_ms: Millis,
 }
 
 impl StartWait {
-    /// Returns true if the grant to `winner` must wait, and then rewrites `decision` with the reason.
-    /// An operator's order is never delayed. A standby cluster can fetch missing WAL again.
+    /// Returns true if the grant to `winner` must wait, and then rewrites `decision` with the
+    /// reason. An operator request is never delayed, and neither is a standby cluster, which can
+    /// fetch missing WAL again.
     pub fn delays(
         &mut self,
         ctx: &Context,
@@ -132,7 +134,8 @@ impl<'a> Best<'a> {
         (is_proven || may_have_more).then_some(Awaited { name, is_proven, limit_ms })
     }
 
-    /// Returns false for a member that is refused once it runs, or that has used up its time.
+    /// Returns false for a member that would be rejected once it runs, or whose startup timeout has
+    /// already expired.
     fn could_be_chosen(&self, id: RaftId, member: &Member) -> bool {
         let (cluster, name) = (self.ctx.cluster, &member.name);
         let sync = cluster.sync.as_ref().filter(|_| self.is_synchronous());
@@ -147,12 +150,14 @@ impl<'a> Best<'a> {
         self.ctx.dynamic.synchronous_mode != SynchronousMode::Off && self.ctx.cluster.sync.is_some()
     }
 
-    /// The last primary and an eligible synchronous standby have every acknowledged commit.
+    /// Returns true unless the best candidate is the last primary or an eligible synchronous
+    /// standby, which have every acknowledged commit.
     fn may_lack_commits(&self) -> bool {
         !self.is_last_primary && !self.is_synchronous()
     }
 
-    /// All daemons were restarted, so no member remembers how far the last primary was.
+    /// Returns true if all daemons were restarted, so that no member knows the last primary's
+    /// position.
     fn is_cold_start(&self) -> bool {
         self.seen.last_leader(self.ctx.cluster).epoch == 0
     }

@@ -13,7 +13,7 @@ fn decision(winner: Option<&str>, rule: &str) -> Decision {
     Decision { epoch: 1, winner, reason: String::new(), verdicts, at: String::new() }
 }
 
-/// It is looked at anew every second, and every entry stays in the log of each member.
+/// The decision is repeated every second, and every entry stays in each member's Raft log.
 #[test]
 fn that_nobody_may_lead_is_written_again_only_for_other_reasons() {
     let example = Example::of(ClusterState::default());
@@ -34,7 +34,8 @@ fn a_proposal_is_made_again_when_it_seems_to_be_lost() {
     assert!(election.may_propose(6_000));
 }
 
-/// The last proposal was the end of the lease before: clients would wait a second longer.
+/// The last proposal was the expiry of the previous lease. Throttling the grant would make clients
+/// wait one second longer.
 #[test]
 fn a_decision_is_proposed_at_once() {
     let example = Example::of(ClusterState::default());
@@ -58,7 +59,7 @@ fn what_the_log_says_already_is_not_written_again() {
 
 #[test]
 fn positions_are_waited_for_longer_after_each_round_without_an_answer() {
-    // A witness has no position, and member 4 is not there.
+    // A witness has no position, and member 4 is not connected.
     let member = |id: RaftId| (id, Member { witness: id == 3, ..Member::default() });
     let members = (1..=4).map(member).collect();
     let example = Example::of(ClusterState { members, ..ClusterState::default() });
@@ -91,8 +92,8 @@ fn positions_are_waited_for_longer_after_each_round_without_an_answer() {
     assert!(is_over(&mut election, &mut gossip, 9_002), "all have answered");
 }
 
-/// On a busy machine it answers half a second late. The next one would lead, and what only the first has received would
-/// be lost.
+/// On a busy machine, the standby may respond half a second late. Otherwise the next best standby
+/// would lead, and WAL that only the first has received would be lost.
 #[test]
 fn a_standby_that_was_furthest_is_waited_for_while_it_is_there() {
     let members = (1..=2).map(|id| (id, Member::default())).collect();
@@ -125,7 +126,7 @@ fn a_standby_that_was_furthest_is_waited_for_while_it_is_there() {
     assert_eq!(decides_at(500, true), Some(2_900), "it does nothing since 900");
 }
 
-/// It may have left its place since that arbiter asked.
+/// The member's position may have changed since that arbiter's request.
 #[test]
 fn an_answer_to_an_earlier_arbiter_does_not_count() {
     let members = [(1, Member::default())].into();
@@ -140,7 +141,8 @@ fn an_answer_to_an_earlier_arbiter_does_not_count() {
     assert_eq!([0, 1, 5_001].map(counts), [false, false, true]);
 }
 
-/// The last leader may only be suspended: such a standby could confirm a commit that the next one lacks. Promise P2.
+/// The last leader may only be suspended, so such a standby could acknowledge a commit that the
+/// next leader lacks. Promise P2.
 #[test]
 fn a_standby_that_still_streams_is_waited_for() {
     let members = [(1, Member::default())].into();
@@ -173,7 +175,7 @@ fn an_arbiter_asks_again_a_second_after_it_found_no_candidate() {
     assert!(!asks(5_999) && asks(6_000));
 }
 
-/// It may have restarted just now. Once it is back it is asked like the others.
+/// The candidate may have just restarted. Once it reconnects, it is polled like any other member.
 #[test]
 fn the_named_member_is_waited_for_until_it_has_had_its_time() {
     let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });

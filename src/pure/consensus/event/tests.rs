@@ -42,7 +42,7 @@ fn a_request_is_told_with_both_names() {
     assert_eq!(text(None, None), "failover requested from whoever leads to the best");
 }
 
-/// Of a standby that left a quorum it said that the leader was the whole set, and not what follows from that.
+/// If the set is empty after a standby has left a quorum, the message must state the consequence.
 #[test]
 fn the_log_says_which_standbys_may_lead_next() {
     let text = |standbys: &[&str], quorum: u32| {

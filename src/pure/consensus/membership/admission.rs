@@ -1,5 +1,4 @@
-//! A member is asked to let a node in: it passes that on, lets it in, or refuses it with the
-//! reason.
+//! Handles a join request, which a member forwards, accepts, or rejects with a reason.
 use jiff::Timestamp;
 use raft::eraftpb::ConfChangeType;
 
@@ -20,15 +19,15 @@ use crate::consensus::raft::group::Group;
 use crate::postgres::slot::{share_a_name, unfit_name};
 use crate::problem::{Problem, problem};
 
-/// Longest description of a node that is let in, in bytes of JSON. The entry that lets it in has to fit into a message,
-/// and the description stays in every snapshot.
+/// Maximum size of a joining node's description, in bytes of JSON. The entry that admits the node
+/// must fit into one message, and the description remains in every snapshot.
 const MEMBER_BYTES_MAX: usize = 64 * 1024;
 
-/// The answer to a node that the password let connect, where it takes a token to join.
+/// The response to a node that authenticated by password when joining requires a token.
 const TOKEN_REQUIRED: &str = "a new node needs a token here (join_requires_token): write what \
     `surus ctl token new` prints into its file as raft.token, in place of raft.password";
 
-/// A node outside asks to be let in: pass it on, or decide.
+/// Handles a node's request to join, by forwarding it to the arbiter or deciding it.
 pub fn asked_to_join(
     ctx: &Context,
     raft: &mut Raft,
@@ -39,7 +38,8 @@ pub fn asked_to_join(
     if !ctx.role.is_inside {
         return;
     }
-    // The member that is asked may be the only one that the node outside is connected to.
+    // The member that receives the request may be the only one that the joining node is connected
+    // to.
     let refusal = unfit(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
     if let Some((reason, is_running)) = refusal.or_else(|| name_is_taken(ctx, gossip, id, &member))
     {
@@ -49,7 +49,8 @@ pub fn asked_to_join(
         return;
     }
     if ctx.cluster.members.contains_key(&id) {
-        // It is in and does not know by whom: the first book came before it believed us.
+        // The node was admitted but does not know the members, because the first address book
+        // arrived before it trusted this node.
         gossip.send(ctx, out, id, PeerMessage::Book(Gossip::book(ctx)));
     }
     let arbiter = ctx.role.arbiter;
@@ -61,26 +62,27 @@ pub fn asked_to_join(
     }
     if let Some(known) = ctx.cluster.members.get(&id) {
         if known.raft_addr != member.raft_addr && !gossip.is_reachable(ctx, id) {
-            // Whoever passes this on answers for the address at most.
+            // The forwarding peer vouches at most for the address, so the key is kept.
             note_move(raft, id, Member { key: known.key, ..member });
         }
         return;
     }
-    // Behind an entry that is not applied yet the token may be spent or revoked: it is asked for again.
+    // An entry that is not applied yet may use up or revoke the token. The node will repeat its
+    // request.
     let is_behind = |last: u64| token.is_some() && last > ctx.cluster.applied;
     let waits = |group: &Group| group.has_pending_conf() || is_behind(group.log().last().0);
     if raft.group().is_some_and(waits) {
         return;
     }
-    // Where no member has told its key, an upgrade may still be taken back.
+    // Until a member has registered its key, a downgrade must remain possible.
     let member = Member { key: member.key.filter(|_| ctx.cluster.has_keys()), ..member };
     let context = Admission { member, token }.bytes();
     raft.change(ConfChangeType::AddLearnerNode, id, context);
 }
 
-/// The reason why this node is not let in under any name.
+/// Returns the reason why this node cannot be admitted under any name.
 fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> Option<Problem> {
-    // First: the other reasons name it.
+    // The size is checked first, because the other messages quote the node's name.
     let json = serde_json::to_vec(member).unwrap_or_default();
     let bytes = json.len();
     if bytes > MEMBER_BYTES_MAX {
@@ -97,7 +99,7 @@ fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> 
     }
     let is_member = ctx.cluster.members.contains_key(&id);
     let checked = match token {
-        // It has spent its own.
+        // A member has already used up its token.
         _ if is_member => Ok(()),
         Some(key) => ctx.cluster.check_token(key, member, seconds(ctx.wall)),
         None if ctx.dynamic.join_requires_token => Err(TOKEN_REQUIRED.into()),
@@ -107,23 +109,25 @@ fn unfit(ctx: &Context, id: RaftId, member: &Member, token: Option<NodeKey>) -> 
     checked.and(room).and_then(|()| ctx.cluster.check_readable_by(member)).err()
 }
 
-/// Seconds since 1970 by the wall clock; 0 where none is told.
+/// Returns the wall-clock time in seconds since the Unix epoch, or 0 if it is not set.
 fn seconds(wall: &str) -> u64 {
     let time = wall.parse::<Timestamp>().ok();
     time.and_then(|time| u64::try_from(time.as_second()).ok()).unwrap_or(0)
 }
 
-/// A member has another address, where nobody dials it yet: it cannot propose that itself (CON-10). One that
-/// is connected is not moved by others. A proposal that is lost is asked for again.
+/// Proposes a member's new address. The member cannot propose it itself, because no peer dials that
+/// address yet (CON-10). The address of a connected member is never changed by other nodes. If the
+/// proposal is lost, the member repeats its request.
 fn note_move(raft: &mut Raft, id: RaftId, member: Member) {
     raft.put_for(id, Command::SetMember { id, member });
 }
 
-/// A member of this name, or of one that PostgreSQL cannot tell from it, counts. A node that comes
-/// back to the address of one that is not connected has lost its state directory, and takes its
-/// place.
+/// Checks whether the name is in use by a member, including names that PostgreSQL cannot
+/// distinguish from it. A node that appears at the address of a disconnected member of the same
+/// name has lost its state directory, and replaces that member.
 ///
-/// The reason, and whether a node of that very name runs elsewhere.
+/// Returns the reason for the rejection, and whether a node with exactly this name is running
+/// elsewhere.
 fn name_is_taken(
     ctx: &Context,
     gossip: &Gossip,
@@ -168,7 +172,7 @@ mod tests {
     use crate::consensus::raft::encoding::tests::nested;
     use crate::consensus::raft::entry::change_of;
 
-    /// The entry that the arbiter has put into its log last.
+    /// Returns the last entry that the arbiter appended to its log.
     fn last_entry(raft: &mut Raft) -> Entry {
         raft.round(1).expect("it is in");
         let log = raft.group().expect("it is in").log();
@@ -177,7 +181,8 @@ mod tests {
         entries.expect("the log has it").remove(0)
     }
 
-    /// Books of more members do not count, so those that were away would never learn of one more.
+    /// Address books with more members are ignored, so members that were down would never learn of
+    /// the extra member.
     #[test]
     fn a_full_cluster_lets_no_node_in_and_says_so() {
         let member = |id: RaftId| Member { name: format!("n{id}"), ..Member::default() };
@@ -203,7 +208,8 @@ mod tests {
         assert!(refusal(120).is_some_and(|why| why.says("nested deeper than 64 levels")));
     }
 
-    /// Else the peer that passes its message on could give its place to another node.
+    /// Otherwise the peer that forwards the request could give the member's identity to another
+    /// node.
     #[test]
     fn a_member_that_has_moved_keeps_its_key() {
         let key = |number: u8| Some(NodeKey([number; 32]));
@@ -228,7 +234,8 @@ mod tests {
         }
     }
 
-    /// Until a member has told its key, one of before may be there, and would stop at the entry. Promise P7.
+    /// Until a member has registered its key, some member may run an older version that would stop
+    /// at the entry. Promise P7.
     #[test]
     fn a_node_is_let_in_with_its_key_once_a_member_has_told_one() {
         let key = Some(NodeKey([7; 32]));
@@ -250,7 +257,7 @@ mod tests {
         assert_eq!((written(None), written(key)), (None, key));
     }
 
-    /// Two hosts with one file would take turns in one place.
+    /// Otherwise two hosts with the same configuration file would keep replacing each other.
     #[test]
     fn a_member_that_runs_keeps_its_place() {
         let (name, raft_addr) = (String::from("a"), String::from("a:1"));

@@ -1,18 +1,21 @@
-//! The beginning of a cluster: exactly one founder, chosen by promises that are given once.
+//! Forms a new Raft cluster. Exactly one founder is chosen, by votes that each node casts only
+//! once.
 //!
-//! Every fresh node knows the configured addresses (its own and its partners'). The one with the
-//! lowest address among those it can see asks the others for a promise. A promise is durable before
-//! it is answered and is given to one founder only, so two founders can never both hold promises of
-//! a majority of the configured nodes (promise P3). The founder then fixes the first voters,
-//! durably, and sends them the result. A node that was away joins later as a learner.
+//! Every new node knows the configured addresses, which are its address and those of its partners.
+//! The node with the lowest address among the reachable nodes requests the votes of the other
+//! nodes. A vote is made durable before it is sent and goes to only one founder, so two founders
+//! can never both have the votes of a majority of the configured nodes (promise P3). The founder
+//! then durably records the initial voters and sends them the result. A node that was down joins
+//! later as a learner.
 //!
-//! A promise may move in two cases, both safe because only the founder itself counts promises for
-//! its founding: a node takes back the promise to *itself* in favour of a lower address, and a
-//! promise is void when its founder has promised another one, or is gone while all configured nodes
-//! are there.
+//! A vote can move in two cases. Both are safe because only the founder counts the votes for
+//! itself. First, a node withdraws its vote for *itself* in favor of a lower address. Second, a
+//! vote becomes obsolete if its founder has voted for another node, or has disappeared while a node
+//! responds at every configured address.
 //!
-//! A partner may be named otherwise here than in its own file, by its IP address for example: the node
-//! that answers there is the one that is meant. The order of addresses is that of the nodes' own files.
+//! A partner may be configured here under a different address than in its file, such as its IP
+//! address. The node that responds at the configured address is the partner. Addresses are ordered
+//! by the value in each node's file.
 mod obstacle;
 mod vote;
 
@@ -26,42 +29,43 @@ pub use crate::consensus::message::HeardOf;
 use crate::consensus::message::{Genesis, Greeting, PeerMessage};
 use crate::problem::Problem;
 
-/// Time for which a founder waits for configured nodes that do not answer, once it has a majority.
+/// Time for which a founder that has a majority waits for the remaining configured nodes.
 pub const GRACE_MS: Millis = 3000;
-/// Time between two repetitions of an unanswered question.
+/// Retry interval for an unanswered request.
 const RETRY_MS: Millis = 500;
-/// Number of times that one member is asked to let this node in, before the next has its turn.
+/// Number of consecutive join requests to one member before the next member is tried.
 const ASKS_IN_A_ROW: usize = 20;
 
-/// Traces of an earlier cluster in the data directories of those that would found one.
+/// Evidence of an earlier cluster in the data directories of the nodes that would form a new one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Traces {
-    /// No data that Surus ever managed.
+    /// No node has data that Surus has managed.
     #[default]
     None,
-    /// The content of this node's data directory is not known yet.
+    /// The contents of the named node's data directory are not known yet.
     Unknown(String),
-    /// The data of this node was managed by Surus: there was a cluster.
+    /// Surus has managed the named node's data, so a cluster existed before.
     Managed(String),
 }
 
-/// A duty of the node while it founds; they are done in order, after the records are durable.
+/// An action that the node must take while forming a cluster. Actions are executed in order, after
+/// the records are durable.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FoundingOutput {
     Persist(FoundingRecord),
     Say {
-        /// The peer's raft address.
+        /// The peer's Raft address.
         addr: String,
         /// The message.
         message: PeerMessage,
     },
-    /// The group exists and we are in it.
+    /// The Raft group exists and includes this node.
     Begin(Genesis),
-    /// A cluster exists already: ask this node to let us in.
+    /// A cluster already exists, and this node must ask a member for admission.
     JoinAt {
-        /// The member's raft address.
+        /// The member's Raft address.
         addr: String,
-        /// Identity of the cluster that exists.
+        /// ID of the existing cluster.
         cluster_id: String,
     },
 }
@@ -69,33 +73,34 @@ pub enum FoundingOutput {
 pub struct Founding {
     own: RaftId,
     member: Member,
-    /// All configured addresses, our own included, sorted.
+    /// All configured addresses, including this node's, sorted.
     configured: Vec<String>,
     founding_record: FoundingRecord,
     peers: BTreeMap<RaftId, Greeting>,
-    /// An address of a partner, at which another node dials this one.
+    /// A configured partner address that leads another node to this node.
     shared: Option<String>,
-    /// Configured addresses where a node answered that has not greeted since: one side refused the other.
+    /// Configured addresses at which a node responded but one side rejected the handshake, and no
+    /// handshake has succeeded since.
     refusals: BTreeMap<String, Problem>,
     granted: BTreeMap<RaftId, Member>,
     since: Millis,
     asked_at: Option<Millis>,
-    /// The number of times that members of a cluster were asked to let this node in.
+    /// Number of join requests sent so far.
     asks: usize,
     waits: Waiting,
-    /// As they were at the last [`Founding::advance`].
+    /// The evidence passed to the last [`Founding::advance`].
     traces: Traces,
-    /// The cluster that is known to exist is not on disk yet.
+    /// True if an existing cluster has been discovered but is not recorded on disk yet.
     unsaved: bool,
-    /// Draws the cluster's id; arrives as a value.
+    /// Random seed from which the cluster ID is generated.
     seed: u64,
 }
 
-/// The obstacle to the founding.
+/// What forming the cluster is waiting for.
 struct Waiting {
-    /// In words, for `dump`.
+    /// A description, for `dump`.
     what: String,
-    /// Only the operator can mend it.
+    /// True if only the operator can remove the obstacle.
     is_blocked: bool,
 }
 
@@ -127,12 +132,12 @@ impl Founding {
         }
     }
 
-    /// In words.
+    /// Returns a description of what this node is waiting for.
     pub fn waits_for(&self) -> &str {
         &self.waits.what
     }
 
-    /// Only the operator can mend what is waited for.
+    /// Returns true if only the operator can remove the obstacle.
     pub fn is_blocked(&self) -> bool {
         self.waits.is_blocked
     }
@@ -148,15 +153,16 @@ impl Founding {
     pub fn greeted(&mut self, greeting: Greeting) {
         self.note_cluster(&greeting);
         self.refusals.retain(|addr, _| !greeting.answers_at(addr));
-        // One that came back without its state has another id.
+        // A node that returns without its state has a new ID.
         self.peers.retain(|id, old| *id == greeting.id || old.addr != greeting.addr);
         let known = self.peers.insert(greeting.id, greeting);
         if known.is_none() {
-            self.asked_at = None; // whoever just came was not asked yet
+            self.asked_at = None; // the new peer has not been asked yet
         }
     }
 
-    /// A member of a cluster may be away at the next attempt: that it was there is kept.
+    /// Records that a peer belongs to an existing cluster, because that peer may be down at the
+    /// next attempt.
     fn note_cluster(&mut self, greeting: &Greeting) {
         let Some(cluster_id) = greeting.standing.cluster_id.clone() else { return };
         let outside =
@@ -172,7 +178,7 @@ impl Founding {
         self.peers.remove(&id);
     }
 
-    /// The duties of now; called on every change and every tick.
+    /// Returns the actions that are due now. Called on every change and every tick.
     pub fn advance(&mut self, now: Millis, traces: Traces) -> Vec<FoundingOutput> {
         self.traces = traces;
         let mut outputs = Vec::new();
@@ -188,7 +194,7 @@ impl Founding {
         if let Some(genesis) = self.founding_record.genesis.clone() {
             return self.begin(genesis);
         }
-        // Nodes that a recovery left behind may be around; they cannot admit this one.
+        // Nodes that a recovery left behind may still be running, but they cannot admit this node.
         let founded = self.peers.values().filter(|p| p.standing.cluster_id.is_some());
         if let Some(found) = founded.max_by_key(|p| p.standing.cluster_epoch) {
             let member = self.asked_next(found).clone();
@@ -217,7 +223,8 @@ impl Founding {
         vec![FoundingOutput::Begin(genesis)]
     }
 
-    /// The member of this one's cluster whose turn it is: one that is cut off from the others lets no node in.
+    /// Returns the member of `found`'s cluster to ask next. The requests rotate, because a
+    /// partitioned member cannot admit a node.
     fn asked_next<'a>(&'a self, found: &'a Greeting) -> &'a Greeting {
         let of = |p: &Greeting| (p.standing.cluster_id.clone(), p.standing.cluster_epoch);
         let mut members = self.peers.values().rev().filter(|p| of(p) == of(found));
@@ -243,7 +250,7 @@ impl Founding {
         due
     }
 
-    /// The nodes behind the configured addresses, this one left out.
+    /// Returns the peers that respond at the configured addresses, excluding this node.
     fn fresh_configured(&self) -> impl Iterator<Item = &Greeting> {
         self.peers.values().filter(|p| self.configured.iter().any(|addr| p.answers_at(addr)))
     }

@@ -1,8 +1,8 @@
-//! Soft knowledge of the other nodes, beside the log: greetings, facts, and when each last
-//! answered.
+//! Tracks the soft state about other nodes that is kept outside the Raft log: handshakes, facts,
+//! and the time of each node's last response.
 //!
-//! Soft state: a restart forgets it, and every node sends its facts again with each cycle and to
-//! each peer that connects. What a failover needs is collected anew by the arbiter.
+//! This state is lost on restart. Every node resends its facts in each HA loop iteration and to
+//! each peer that connects. The arbiter collects the data for a failover separately.
 use std::collections::BTreeMap;
 
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
@@ -17,30 +17,36 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
 use crate::view::Heard;
 
-/// Older facts of this node replace newer ones only after this long: its serials began anew.
+/// Time after which facts of this node with a lower serial number are accepted, on the assumption
+/// that the serial numbers have restarted.
 const OUTDATED_MS: Millis = 60_000;
 
-/// Greetings, facts and books of the peers, and the facts that they are sent.
+/// The handshakes, facts and address books of the peers, and the facts that this node sends to
+/// them.
 pub struct Gossip {
-    /// Of the peers that are connected.
+    /// The handshakes of the connected peers.
     pub(crate) greetings: BTreeMap<RaftId, Greeting>,
-    /// The time of each one's last Raft message: a connection outlives the one at its other end.
+    /// The time of each peer's last Raft message. A connection can outlive the peer at its other
+    /// end.
     answered: BTreeMap<RaftId, Millis>,
-    /// Of those that are gone: their last Raft message, if there was one, and the end of the connection.
+    /// For each disconnected peer, the time of its last Raft message, if any, and the time of the
+    /// disconnection.
     parted: BTreeMap<RaftId, (Option<Millis>, Millis)>,
-    /// The latest facts of every member that sent any; our own included.
+    /// The latest facts of every member that has sent any, including this node.
     received: BTreeMap<RaftId, Heard>,
     /// The time since which this daemon has been able to receive facts.
     pub(crate) started_at: Millis,
-    /// The latest facts about this node, as they are sent.
+    /// The latest facts of this node, as sent to its peers.
     own: Shared<Facts>,
-    /// The time since which our PostgreSQL has served no client, and nothing else is done with it; `None`: it serves.
+    /// The time since which the local PostgreSQL has been down with no operation in progress on it.
+    /// `None` otherwise.
     down_since: Option<Millis>,
-    /// The arbiter that asked for fresh facts, and its round.
+    /// The arbiter that requested current facts, and the number of its round.
     asked_by: Option<(RaftId, u64)>,
-    /// The books of members, as they sent them.
+    /// The address books that members have sent.
     pub(crate) books: BTreeMap<RaftId, Book>,
-    /// Raft address of the last node that was not let in: it must be told why.
+    /// Raft address of the last node whose join request was rejected, which must be sent the
+    /// reason.
     pub(crate) turned_away: Option<String>,
 }
 
@@ -60,7 +66,7 @@ impl Gossip {
         }
     }
 
-    /// The latest facts of every member that sent any; our own included.
+    /// Returns the latest facts of every member that has sent any, including this node.
     pub fn received(&self) -> &BTreeMap<RaftId, Heard> {
         &self.received
     }
@@ -81,13 +87,14 @@ impl Gossip {
         id == ctx.own.id || self.is_connected(id)
     }
 
-    /// Not only connected: a connection ends long after the host at its other end.
+    /// Returns true if the node is connected and has recently sent a Raft message. A connection can
+    /// stay open long after the remote host has failed.
     pub fn answers(&self, ctx: &Context, id: RaftId) -> bool {
         let lately = |at: &Millis| ctx.now <= at + ctx.answer_ms_max();
         id == ctx.own.id || self.is_reachable(ctx, id) && self.answered.get(&id).is_some_and(lately)
     }
 
-    /// The node's last Raft message came after this instant.
+    /// Returns true if the node's last Raft message arrived after `since`.
     pub fn has_answered_since(&self, id: RaftId, since: Millis) -> bool {
         self.answered.get(&id) > Some(&since)
     }
@@ -98,13 +105,13 @@ impl Gossip {
         self.is_reachable(ctx, id).then_some(&received.facts)
     }
 
-    /// The node is about to stop, or has asked to give up its vote.
+    /// Returns true if the node is about to stop or has asked to give up its vote.
     pub fn is_leaving(&self, id: RaftId) -> bool {
         self.facts_of(id).is_some_and(|facts| facts.leaving)
     }
 
-    /// The newest timeline that any member is on, or that its files were last seen on; 0: none is known. A server that
-    /// was promoted by hand may have ended before it was asked.
+    /// Returns the newest timeline that any member reports or that its data directory was last seen
+    /// on, or 0 if none is known. A manually promoted server may have exited before it was polled.
     pub fn newest_timeline(&self, ctx: &Context) -> u32 {
         let of_files = |data: &DataDirectory| match data {
             DataDirectory::Present { system_identifier, timeline, .. }
@@ -124,7 +131,7 @@ impl Gossip {
         greeted.or_else(|| ctx.cluster.members.get(&id).map(|m| m.raft_addr.clone()))
     }
 
-    /// Traces of an earlier cluster in the data of this node and of those it is connected to.
+    /// Returns the evidence of an earlier cluster in the data of this node and its connected peers.
     pub fn traces(&self, ctx: &Context) -> Traces {
         let peers = self.greetings.values().map(|peer| (peer.id, &peer.name));
         let all: Vec<_> =
@@ -155,7 +162,8 @@ impl Gossip {
         self.greetings.values().for_each(|peer| out.send(&peer.addr, message.clone()));
     }
 
-    /// A peer connected, or its greeting changed: it knows nothing of this node yet.
+    /// Handles a peer that connected or changed its handshake, and therefore needs this node's
+    /// facts and address book.
     pub fn greeted(&mut self, ctx: &Context, out: &mut Outbox, greeting: Greeting) {
         if self.own.serial > 0 {
             out.send(&greeting.addr, PeerMessage::Facts(self.own.clone()));
@@ -175,25 +183,25 @@ impl Gossip {
         self.parted.entry(id).or_insert((answered, now));
     }
 
-    /// The node's last message: by Raft, or its facts.
+    /// Returns the time of the node's last Raft message or facts.
     pub fn last_sign(&self, id: RaftId) -> Option<Millis> {
         let parted = self.parted.get(&id).and_then(|(answered, _)| *answered);
         let facts = self.received.get(&id).map(|heard| heard.heard_at);
         self.answered.get(&id).copied().max(parted).max(facts)
     }
 
-    /// The end of the last connection to a node that is gone.
+    /// Returns the time at which a disconnected node's last connection closed.
     pub fn parted_at(&self, id: RaftId) -> Option<Millis> {
         self.parted.get(&id).map(|(_, at)| *at)
     }
 
-    /// A Raft message of this node arrived.
+    /// Records that a Raft message from `from` has arrived.
     pub fn note_answer(&mut self, now: Millis, from: RaftId) {
         self.answered.insert(from, now);
     }
 
-    /// True of facts that are newer than what is known, or come from another node, which orders its
-    /// own.
+    /// Returns true if the facts are not older than the known facts, or come from another node,
+    /// which orders its facts itself.
     pub fn is_news(&self, ctx: &Context, facts: &Facts) -> bool {
         let known = self.received.get(&facts.raft_id);
         let older = known.is_some_and(|k| k.facts.serial > facts.serial && facts.serial != 0);
@@ -202,8 +210,8 @@ impl Gossip {
     }
 
     pub fn receive(&mut self, ctx: &Context, out: &mut Outbox, facts: Shared<Facts>) {
-        // A node that has lost its state directory comes back under another id: what its former
-        // self sent is over.
+        // A node that has lost its state directory returns with a new ID, which makes the facts
+        // under its old ID obsolete.
         let (id, greetings) = (facts.raft_id, &self.greetings);
         let is_over = |other: &RaftId| *other != id && !greetings.contains_key(other);
         self.received.retain(|other, old| old.facts.name != facts.name || !is_over(other));
@@ -211,7 +219,7 @@ impl Gossip {
         out.push(Output::Changed);
     }
 
-    /// The latest facts about this node arrived; completed as they are sent.
+    /// Stores the latest facts about this node, and returns them completed as they will be sent.
     pub fn describe(&mut self, ctx: &Context, mut own: Facts, leaving: bool) -> Shared<Facts> {
         let waits = self.waits(&own);
         self.note_service(ctx.now, &own);
@@ -223,21 +231,22 @@ impl Gossip {
         self.own.clone()
     }
 
-    /// A rewind, or a restart by order, takes as long as it takes.
+    /// Tracks how long PostgreSQL has been down. A rewind or a requested restart does not count as
+    /// downtime, however long it takes.
     fn note_service(&mut self, now: Millis, own: &Facts) {
         let rests = matches!(own.phase, Phase::Idle | Phase::LeadingStandby);
         let serves = own.sql.is_some() || own.sql_failure.is_some();
         self.down_since = (rests && !serves).then(|| self.down_since.unwrap_or(now));
     }
 
-    /// Our PostgreSQL has served no client for longer than `at_most` ms.
+    /// Returns true if the local PostgreSQL has been down for longer than `at_most` ms.
     pub fn is_down(&self, now: Millis, at_most: Millis) -> bool {
         self.down_since.is_some_and(|since| now > since.saturating_add(at_most))
     }
 
-    /// Since when (in WAL) this primary waits for the synchronous standbys that it names, and for
-    /// which copies: of one that was made anew it is not known what it was when it was waited for
-    /// before.
+    /// Returns the LSN since which this primary has waited for its named synchronous standbys, and
+    /// their copy IDs. The LSN is reset when a standby's copy changes, because the earlier wait
+    /// proves nothing about the new copy.
     fn waits(&self, now: &Facts) -> Option<(Lsn, BTreeMap<String, CopyId>)> {
         let sql = now.sql.as_ref().filter(|sql| !sql.in_recovery)?;
         let (_, named) =
@@ -255,7 +264,8 @@ impl Gossip {
         Some((same.map_or(sql.flush_lsn, |old| old.waits_since), copies))
     }
 
-    /// Sends the own facts: to the arbiter that asked for this round, else to all.
+    /// Sends this node's facts to the arbiter if it requested this round, and otherwise to all
+    /// peers.
     pub fn send_own(&mut self, ctx: &Context, out: &mut Outbox) {
         let message = PeerMessage::Facts(self.own.clone());
         match self.asked_by.filter(|(_, round)| self.own.round == *round) {
@@ -267,20 +277,21 @@ impl Gossip {
         }
     }
 
-    /// This node is about to stop; its facts, as they are sent from now on.
+    /// Marks this node as about to stop, and returns the facts that it sends from now on.
     pub fn set_leaving(&mut self) -> Shared<Facts> {
         self.own.leaving = true;
         self.own.clone()
     }
 
-    /// A member asks to leave: until its next life sends facts, it shall not vote again.
+    /// Records that a member has asked to leave. It does not regain its vote until its next daemon
+    /// run sends facts.
     pub fn note_leaving(&mut self, id: RaftId) {
         if let Some(received) = self.received.get_mut(&id) {
             received.facts.leaving = true;
         }
     }
 
-    /// The arbiter asks for fresh facts; they go to it alone.
+    /// Handles the arbiter's request for current facts, which are then sent only to the arbiter.
     pub fn asked(&mut self, out: &mut Outbox, from: Option<RaftId>, round: u64) {
         self.asked_by = from.map(|from| (from, round));
         out.push(Output::AskFresh { round });

@@ -1,4 +1,4 @@
-//! Entries of the log: what of them is written, and what stands in them.
+//! Determines which parts of the Raft log must be written, and decodes the contents of entries.
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, HardState};
 use serde::{Deserialize, Serialize};
@@ -7,30 +7,32 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
 use crate::problem::Problem;
 
-/// Longest data of one entry in bytes. It goes to each member whole, in one message: none that fits into no message may
-/// get into the log, as no entry behind it would reach a member.
+/// Maximum size of an entry's data in bytes. An entry is sent to each member in a single message.
+/// An entry that does not fit must never enter the log, because no later entry could be replicated.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 
-/// To be made durable before [`Group::persisted`](super::group::Group::persisted) is called with
-/// its number.
+/// A write that must be durable before [`Group::persisted`](super::group::Group::persisted) is
+/// called with its number.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogWrite {
-    /// Of the round, or 0: nothing waits for it.
+    /// Number of the Raft round, or 0 if nothing waits for the write.
     pub number: u64,
-    /// A snapshot as raft-rs writes it; `None`: none was made or received.
+    /// A snapshot in raft-rs encoding, if one was created or received.
     pub snapshot: Option<Vec<u8>>,
-    /// (index, term, bytes); everything at or after the first index is replaced.
+    /// Entries as (index, term, bytes). They replace everything at or after the first index.
     pub entries: Vec<(u64, u64, Vec<u8>)>,
-    /// Term, vote and commit as raft-rs writes them; `None`: as they were.
+    /// Term, vote and commit index in raft-rs encoding. `None` if unchanged.
     pub hard_state: Option<Vec<u8>>,
-    /// Entries before this index are no longer needed; `None`: all are.
+    /// Index before which entries are no longer needed. `None` keeps all entries.
     pub compact_to: Option<u64>,
 }
 
-/// The part of a Ready that has to be on disk. That only the commit index moved is learned again
-/// from the leader, and goes along with the next write. Votes must be known without a leader: the
-/// last voter that restarts alone has no other node to learn from that it is one. So must a pause: a daemon
-/// that is started again would stop a server that was promoted by hand meanwhile.
+/// Returns the part of a Ready that must be written to disk. A change of only the commit index is
+/// deferred to the next write, because it can be learned again from the leader. There are two
+/// exceptions. A committed membership change must be known without a leader, because a last voter
+/// that restarts alone cannot learn from another node that it is the only voter. A committed pause
+/// must also be known, because a restarted daemon would otherwise stop a server that was promoted
+/// manually in the meantime.
 pub fn write_of(ready: &raft::Ready, known: &HardState) -> Option<LogWrite> {
     let moves_votes = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
     let must_be_known = |entry: &Entry| moves_votes(entry) || may_pause(entry);
@@ -47,21 +49,23 @@ pub fn write_of(ready: &raft::Ready, known: &HardState) -> Option<LogWrite> {
     })
 }
 
-/// True of every entry that begins a pause, as its command names that; and of some others.
+/// Returns true for every entry that starts a pause, because its command contains that word. May
+/// also return true for other entries.
 fn may_pause(entry: &Entry) -> bool {
     entry.data.windows(5).any(|word| word.eq_ignore_ascii_case(b"pause"))
 }
 
-/// A normal entry's data, if it has any (a leader's first entry has none).
+/// Returns the data of a normal entry, if any. A Raft leader's first entry has none.
 pub fn payload(entry: &Entry) -> Option<&[u8]> {
     let normal = entry.get_entry_type() == EntryType::EntryNormal;
     (normal && !entry.data.is_empty()).then_some(&entry.data[..])
 }
 
-/// The membership change in an entry of that type.
+/// Decodes the membership change in an entry of that type.
 ///
 /// # Errors
-/// It cannot be read, or has fields of a new member that this version does not know.
+/// Returns an error if the entry cannot be decoded, or describes a new member with fields that this
+/// version does not know.
 pub fn change_of(entry: &Entry) -> Result<ConfChangeV2, Problem> {
     let mut change = ConfChangeV2::default();
     change.merge_from_bytes(&entry.data).map_err(|error| error.to_string())?;
@@ -71,17 +75,18 @@ pub fn change_of(entry: &Entry) -> Result<ConfChangeV2, Problem> {
     Ok(change)
 }
 
-/// A new member, as the change that lets it in describes it.
+/// The description of a new member in the membership change that admits it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Admission {
     pub member: Member,
-    /// The key of the token that it spends; `None`: the password let it in.
+    /// The key of the token that the member uses. `None` if it was admitted by password.
     pub token: Option<NodeKey>,
 }
 
 impl Admission {
-    /// Without a token it is the member alone, which every version can read.
+    /// Encodes the admission. Without a token, only the member is encoded, which every version can
+    /// read.
     pub fn bytes(&self) -> Vec<u8> {
         let bytes = match self.token {
             Some(_) => serde_json::to_vec(self),
@@ -90,8 +95,10 @@ impl Admission {
         bytes.expect("a member is plain data")
     }
 
+    /// Decodes an admission, with or without a token.
+    ///
     /// # Errors
-    /// It has fields that this version does not know.
+    /// Returns an error if it has fields that this version does not know.
     pub fn read(bytes: &[u8]) -> Result<Admission, Problem> {
         let by_token = serde_json::from_slice(bytes);
         let alone =
@@ -108,7 +115,7 @@ mod tests {
     use crate::consensus::raft::log::MemoryLog;
     use raft::eraftpb::ConfChangeType;
 
-    /// Writes and applies all that is due; the commit index that is on the disk then.
+    /// Writes and applies everything that is ready, and returns the commit index on disk.
     fn settle(group: &mut Group) -> u64 {
         let mut stored = HardState::default();
         loop {
@@ -126,7 +133,7 @@ mod tests {
         }
     }
 
-    /// The last voter that restarts alone learns from nobody else who votes.
+    /// A last voter that restarts alone cannot learn the set of voters from any other node.
     #[test]
     fn an_agreed_change_of_the_members_is_on_the_disk_at_once() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
@@ -139,7 +146,7 @@ mod tests {
         assert_eq!(group.learners(), [2]);
     }
 
-    /// In a pause the last entry of an idle log is often the one that began it.
+    /// During a pause, the last entry of an idle log is often the entry that started the pause.
     #[test]
     fn a_pause_that_has_begun_is_on_the_disk_at_once() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };
@@ -156,7 +163,8 @@ mod tests {
         assert!(!is_known(r#"{"PatchConfig":{"patch":{"ttl":9}}}"#), "it is learned again");
     }
 
-    /// Every version reads a member; one that came by a token only those that know tokens.
+    /// Every version can read a plain member. Only versions that support tokens can read an
+    /// admission by token.
     #[test]
     fn an_admission_is_read_back_with_and_without_a_token() {
         for token in [None, Some(NodeKey([7; 32]))] {

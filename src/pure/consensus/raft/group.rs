@@ -1,4 +1,5 @@
-//! One raft-rs node as a value: entries to write, messages to send, entries that were committed.
+//! Wraps one raft-rs node as a pure state machine that yields entries to write, messages to send
+//! and committed entries.
 mod ready;
 
 use std::collections::BTreeMap;
@@ -20,36 +21,39 @@ use crate::random;
 
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 4;
-/// Ticks without a leader before an election; the draw adds up to as many again.
+/// Minimum number of ticks without a leader before an election. Randomization can double it.
 pub const ELECTION_TICKS: usize = 10;
 
-/// Entries in one message, in bytes; a longer one goes alone.
+/// Maximum size in bytes of the entries in one message. A larger entry is sent alone.
 const APPEND_BYTES_MAX: u64 = 1 << 20;
-/// Ticks after which a snapshot that was sent and not acknowledged is sent again.
+/// Number of ticks after which an unacknowledged snapshot is sent again.
 const SNAPSHOT_TICKS: u64 = 60;
 
-/// Data of entries, in bytes, that a leader has put into its log and not applied yet: it takes no more
-/// proposals meanwhile. At least one is always taken.
+/// Maximum size in bytes of the entries that a leader has appended but not yet applied. Further
+/// proposals are rejected until it drops, but one proposal is always accepted.
 const UNAPPLIED_BYTES_MAX: usize = 16 << 20;
 
-/// A node of raft-rs, and the messages that wait for its disk.
+/// A raft-rs node, and the messages that are held back until its writes are durable.
 pub struct Group {
     raw: RawNode<MemoryLog>,
     held: HeldBack,
     seed: u64,
     ticks: u64,
-    /// Since which tick each peer is waited for to install a snapshot.
+    /// For each peer that is installing a snapshot, the tick at which the wait began.
     installing: BTreeMap<RaftId, u64>,
-    /// Data of the entries that were committed since the last snapshot, in bytes.
+    /// Size in bytes of the entries committed since the last snapshot.
     bytes_since_snapshot: usize,
-    /// The voters in force, sorted: they are asked for with every input, and change rarely.
+    /// The current voters, sorted. They are cached because every input needs them and they rarely
+    /// change.
     voters: Vec<RaftId>,
-    /// The term of the last entry that was applied, which is asked for as often; 0: none was in this life.
+    /// The term of the last applied entry, cached for the same reason. Zero if none was applied in
+    /// this daemon run.
     applied_term: u64,
 }
 
 impl Group {
-    /// A node as it was on disk; `seed` replaces raft-rs's own rng.
+    /// Creates a node from its persisted state. `seed` replaces the random number generator of
+    /// raft-rs.
     pub fn new(id: RaftId, log: MemoryLog, applied: u64, seed: u64) -> Group {
         let config = Config {
             id,
@@ -89,12 +93,13 @@ impl Group {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Leader that has applied everything committed before its own term began.
+    /// Returns true if this node is the leader and has applied everything that was committed before
+    /// its term.
     pub fn is_settled_leader(&self) -> bool {
         self.is_leader() && self.applied_term == self.term()
     }
 
-    /// Everything up to this entry is applied.
+    /// Records that all entries up to `index` have been applied.
     fn applied_to(&mut self, index: u64) {
         self.raw.advance_apply_to(index);
         let log = &self.raw.raft.raft_log;
@@ -130,12 +135,13 @@ impl Group {
         self.raw.raft.prs().conf().to_conf_state()
     }
 
-    /// The voters in force, sorted.
+    /// Returns the current voters, sorted.
     pub fn voters(&self) -> &[RaftId] {
         &self.voters
     }
 
-    /// After each change of raft-rs's configuration: by an entry, or by a snapshot.
+    /// Refreshes the cached voters. Called whenever an entry or a snapshot changes the raft-rs
+    /// configuration.
     fn note_voters(&mut self) {
         self.voters = self.conf_state().voters;
         self.voters.sort_unstable();
@@ -153,7 +159,8 @@ impl Group {
         self.raw.raft.has_pending_conf() || !self.conf_state().voters_outgoing.is_empty()
     }
 
-    /// The last index that a peer has replicated, and whether it answered lately; leader only.
+    /// Returns the last index that a peer has replicated, and whether it responded recently.
+    /// Returns `None` unless this node is the leader.
     pub fn progress(&self, id: RaftId) -> Option<(u64, bool)> {
         let progress = self.raw.raft.prs().get(id).filter(|_| self.is_leader())?;
         Some((progress.matched, progress.recent_active))
@@ -163,7 +170,8 @@ impl Group {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// A majority of voters answered in the current check-quorum window; leader only.
+    /// Returns true if this node is the leader and a majority of voters responded in the current
+    /// check-quorum window.
     pub fn hears_majority(&self) -> bool {
         let voters = &self.voters;
         let heard = voters
@@ -174,8 +182,8 @@ impl Group {
 
     pub fn tick(&mut self, disk_is_stuck: bool) {
         self.ticks += 1;
-        // Between a snapshot's arrival and its write there is no log to campaign with; and a voter
-        // that is alone would lead at once.
+        // Between the arrival of a snapshot and its write, there is no log to campaign with, and a
+        // sole voter would become the leader immediately.
         let installs = self.held.installs_snapshot();
         let too_early = self.voters().len() == 1 && message_filter::is_unwritten(&self.raw.raft);
         let may_stand = !(disk_is_stuck || installs || too_early);
@@ -188,12 +196,14 @@ impl Group {
         self.draw_election_timeout();
     }
 
-    /// The only voter: there is nobody to wait for, and the lease that it holds goes on running meanwhile.
+    /// Returns true if this node is the only voter. It then need not wait for an election timeout,
+    /// during which its lease would continue to run down.
     fn is_alone(&self) -> bool {
         self.voters() == [self.id()] && self.conf_state().voters_outgoing.is_empty()
     }
 
-    /// raft-rs waits for ever for the answer to a snapshot unless its loss is reported.
+    /// Reports unacknowledged snapshots as failed. Otherwise raft-rs would wait for the response
+    /// indefinitely.
     fn repeat_snapshots(&mut self) {
         let waiting = |p: &raft::Progress| p.state == raft::ProgressState::Snapshot;
         let now: Vec<RaftId> = match self.is_leader() {
@@ -212,8 +222,10 @@ impl Group {
         }
     }
 
+    /// Processes a Raft message from a peer.
+    ///
     /// # Errors
-    /// The reason why the message was rejected; then nothing happened.
+    /// Returns the reason why the message was rejected, in which case nothing has changed.
     pub fn step(&mut self, message: Message) -> Result<(), Problem> {
         if let Some(rejection) = message_filter::rejection(&self.raw.raft, &message) {
             return Err(rejection.into());
@@ -222,7 +234,7 @@ impl Group {
             return Ok(());
         }
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-        // Errors here are about messages that do not concern us (unknown peers, no leader).
+        // Errors here concern messages that are irrelevant to this node (unknown peer, no leader).
         let _ = self.raw.step(message);
         if is_snapshot {
             self.note_voters();
@@ -231,18 +243,20 @@ impl Group {
         Ok(())
     }
 
-    /// Proposes an entry to the arbiter of the present term, and to no later one.
+    /// Proposes an entry to the arbiter of the current term only.
     pub fn propose(&mut self, data: Vec<u8>) -> bool {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
-        // raft-rs stops over a proposal with a term of its own, and reads this one nowhere.
+        // The term is carried in `log_term`, because raft-rs panics on a proposal with `term` set
+        // and never reads this field of a proposal.
         (message.from, message.log_term) = (self.id(), self.term());
         message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
         self.raw.raft.step(message).is_ok()
     }
 
-    /// A proposal to the arbiter of another term. Its sender takes it for lost once an entry of a later term is
-    /// committed, and proposes it again. One of a version before names no term.
+    /// Returns true for a proposal addressed to the arbiter of another term. Its sender considers
+    /// it lost once an entry of a later term is committed, and proposes it again. A proposal from
+    /// an older version carries no term.
     fn is_stale(&self, message: &Message) -> bool {
         let is_meant = self.is_leader() && message.log_term == self.term();
         message.get_msg_type() == MessageType::MsgPropose && message.log_term != 0 && !is_meant
@@ -254,7 +268,7 @@ impl Group {
         id: RaftId,
         context: Vec<u8>,
     ) -> bool {
-        // raft-rs takes a change that it then drops for a pending one.
+        // raft-rs would mark the change as pending even if it then drops it.
         if self.raw.raft.uncommitted_size() > UNAPPLIED_BYTES_MAX / 2 {
             return false;
         }
@@ -267,7 +281,7 @@ impl Group {
         self.raw.propose_conf_change(Vec::new(), change).is_ok()
     }
 
-    /// Applies a committed membership change; its context, if it was one that changed something.
+    /// Applies a committed membership change. Returns the change and its context if it took effect.
     pub fn apply_membership(&mut self, entry: &Entry) -> Option<(ConfChangeV2, Vec<u8>)> {
         let change = change_of(entry).ok()?;
         let conf = self.raw.apply_conf_change(&change).ok()?;
@@ -286,7 +300,7 @@ impl Group {
         self.raw.transfer_leader(id);
     }
 
-    /// Stands for election now instead of after a timeout.
+    /// Starts an election immediately instead of after a timeout.
     pub fn campaign(&mut self) {
         let _ = self.raw.campaign();
         self.draw_election_timeout();
@@ -300,10 +314,11 @@ impl Group {
 
     pub fn unreachable(&mut self, id: RaftId) {
         self.raw.report_unreachable(id);
-        self.raw.report_snapshot(id, SnapshotStatus::Failure); // one may have been on its way
+        self.raw.report_snapshot(id, SnapshotStatus::Failure); // a snapshot may have been in flight
     }
 
-    /// raft-rs draws from the thread's rng on every reset; ours replaces its draw each time.
+    /// Sets a deterministic election timeout. raft-rs draws one from the thread's random number
+    /// generator on every reset, so this must override it each time.
     fn draw_election_timeout(&mut self) {
         let role = self.raw.raft.state as u64;
         let ticks = election_ticks(self.seed, self.term(), role, self.ticks);
@@ -311,8 +326,9 @@ impl Group {
     }
 }
 
-/// Ticks without a leader before an election: a function of seed, term, role and the time spent, so
-/// that a run can be repeated and two nodes that collided do not collide for ever.
+/// Returns the election timeout in ticks. It is a function of the seed, term, role and elapsed
+/// time, so that runs are reproducible and two nodes whose timeouts collided do not collide
+/// indefinitely.
 fn election_ticks(seed: u64, term: u64, role: u64, ticks: u64) -> usize {
     let mut rng = seed ^ (term << 20) ^ (role << 16) ^ (ticks / 32);
     ELECTION_TICKS + (random::next(&mut rng) % ELECTION_TICKS as u64) as usize

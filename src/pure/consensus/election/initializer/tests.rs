@@ -7,7 +7,7 @@ use crate::consensus::context::{Example, Role, Settings};
 use crate::consensus::io::Outbox;
 use crate::consensus::message::Greeting;
 
-/// The other member may have the data that the cluster is to begin with.
+/// The other member may have the data from which the cluster must start.
 #[test]
 fn a_new_arbiter_gives_every_member_time_to_say_what_it_has() {
     let members = [1, 2].map(|id| (id, Member::default())).into();
@@ -39,7 +39,8 @@ fn present(was_primary: bool, lsn: u64) -> DataDirectory {
     DataDirectory::Present { system_identifier, timeline: 1, lsn, was_primary, clean: true }
 }
 
-/// The member that is chosen so long after a failure, and whether it has data; n1 arbitrates.
+/// Returns the member that is chosen `waited` ms after a failure, and whether it has data. n1 is
+/// the arbiter.
 fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)> {
     let members = all.iter().map(|facts| {
         let (name, raft_addr) = (facts.name.clone(), facts.name.clone());
@@ -81,8 +82,8 @@ fn the_cluster_begins_with_a_primarys_data_or_with_none() {
     assert_eq!(chosen(&[holds(1, Empty), restored], 0, 0), Some((2, false)), "it goes on");
 }
 
-/// On a busy host the first look takes longer than a new arbiter waits: an empty cluster was created beside the primary
-/// that it was to begin with. Promise P3.
+/// On a busy host, the first inspection can take longer than a new arbiter waits. An empty cluster
+/// must not be created next to the primary that should have been adopted. Promise P3.
 #[test]
 fn no_cluster_is_created_while_a_member_looks_for_data() {
     let beside = |other: Facts| chosen(&[holds(1, DataDirectory::Empty), other], 0, 0);
@@ -103,7 +104,7 @@ fn data_of_a_standby_begin_only_a_standby_cluster() {
     assert!(alone(answers(primary.clone())) && !alone(runs(primary)), "what it is, is unknown");
 }
 
-/// Counted from the first failure, the pauses would soon be over before they began.
+/// If the backoff were measured from the first failure, it would soon have no effect.
 #[test]
 fn the_pause_begins_with_the_last_failure() {
     let mut creation = Creation::default();
@@ -112,7 +113,8 @@ fn the_pause_begins_with_the_last_failure() {
     assert_eq!(creation.failed_at, Some(9_000));
 }
 
-/// Two of five had no program to restore with, and took turns: the others were never asked. Promise P7.
+/// If two of five nodes lack the restore command, they must not alternate while the other nodes are
+/// never tried. Promise P7.
 #[test]
 fn after_failures_every_node_has_its_turn() {
     let all = [1, 2, 3, 4, 5].map(|id| holds(id, DataDirectory::Empty));

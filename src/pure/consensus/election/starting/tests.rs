@@ -11,7 +11,7 @@ use crate::consensus::message::Greeting;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// An election between the running standby n1, at position 500, and n2, which does not run yet.
+/// An election between the running standby n1, at position 500, and n2, which is not running yet.
 struct Case {
     example: Example,
     seen: LeaderSeen,

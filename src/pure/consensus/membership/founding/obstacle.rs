@@ -1,4 +1,5 @@
-//! Obstacles to the founding that only the operator can mend, with the way out of each.
+//! Detects obstacles to forming the Raft cluster that only the operator can remove, and describes
+//! the remedy for each.
 use std::collections::BTreeMap;
 
 use super::{Founding, Greeting, Traces};
@@ -6,7 +7,7 @@ use crate::postgres::slot::share_a_name;
 use crate::problem::Problem;
 
 impl Founding {
-    /// A node answers at each of the configured addresses.
+    /// Returns true if a node responds at every configured address.
     pub(super) fn all_visible(&self) -> bool {
         self.configured.iter().all(|addr| self.is_seen(addr))
     }
@@ -15,7 +16,7 @@ impl Founding {
         addr == self.own_addr() || self.peers.values().any(|peer| peer.answers_at(addr))
     }
 
-    /// A configured address of another node.
+    /// Returns true if `addr` is the configured address of another node.
     pub(super) fn is_partner(&self, addr: &str) -> bool {
         addr != self.own_addr() && self.configured.iter().any(|at| at == addr)
     }
@@ -25,20 +26,23 @@ impl Founding {
         missing.collect::<Vec<_>>().join(", ")
     }
 
-    /// The node at this address answered, and one side refused the other.
+    /// Records that the node at this address responded, but one side rejected the handshake.
     pub fn refused_at(&mut self, addr: String, reason: Problem) {
         if self.configured.contains(&addr) {
             self.refusals.insert(addr, reason);
         }
     }
 
-    /// A cluster exists, or may: a second one must not be founded beside it (promise P3).
+    /// Returns an obstacle if a cluster exists or may exist, because a second cluster must not be
+    /// formed (promise P3).
     pub(super) fn possible_cluster(&self) -> Option<String> {
         self.cluster_elsewhere().or_else(|| self.partner_that_refuses())
     }
 
-    /// A silent partner may be missing from the majority; one that answers and cannot be asked may hold
-    /// the cluster. It counts until it greets, also while it is away.
+    /// Returns an obstacle for a partner whose handshake was rejected. An unreachable partner may
+    /// be left out of the majority, but a partner that responds and cannot be queried may belong to
+    /// an existing cluster. The obstacle remains until a handshake succeeds, even while the partner
+    /// is down.
     fn partner_that_refuses(&self) -> Option<String> {
         let (addr, reason) = self.refusals.first_key_value()?;
         Some(format!(
@@ -48,8 +52,8 @@ impl Founding {
         ))
     }
 
-    /// When all configured nodes are there and none belongs to a cluster, no other node is left that
-    /// could.
+    /// Returns an obstacle if there is evidence of an existing cluster. If all configured nodes are
+    /// reachable and none belongs to a cluster, no node is left that could.
     fn cluster_elsewhere(&self) -> Option<String> {
         let told = self.peers.values().find_map(|peer| peer.standing.heard_of.as_ref());
         if let Some(heard) = self.founding_record.heard_of.as_ref().or(told) {
@@ -76,8 +80,9 @@ impl Founding {
         })
     }
 
-    /// An address that is not that of one node alone. By one that leads to several (a load balancer's)
-    /// each founder would count another node, and found a cluster of its own (promise P3).
+    /// Returns an obstacle for an address that does not identify exactly one node. With an address
+    /// that leads to several nodes, such as a load balancer's, each founder would count a different
+    /// node and form a separate cluster (promise P3).
     pub(super) fn shared_address(&self) -> Option<String> {
         if let Some(at) = &self.shared {
             return Some(format!(
@@ -97,7 +102,7 @@ impl Founding {
         ))
     }
 
-    /// Two of the configured nodes have names that PostgreSQL cannot tell apart.
+    /// Returns an obstacle if two configured nodes have names that PostgreSQL cannot distinguish.
     pub(super) fn namesake(&self) -> Option<String> {
         let own = (&self.member.name, &self.member.raft_addr);
         let peers = self.fresh_configured().map(|peer| (&peer.name, &peer.raft_addr));

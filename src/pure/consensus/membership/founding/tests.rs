@@ -1,9 +1,10 @@
-//! Fresh nodes whose files name the others in ways of their own.
+//! Tests forming a cluster from new nodes whose configuration files refer to each other by
+//! different addresses.
 use super::*;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::consensus::message::FoundingStatus;
 
-/// The addresses of a node's file, each with the number of the node that answers there.
+/// The addresses in a node's file, each with the number of the node that responds there.
 type Partners<'a> = &'a [(&'a str, usize)];
 
 fn node(number: usize, own: &str, partners: Partners) -> Founding {
@@ -21,8 +22,9 @@ fn node(number: usize, own: &str, partners: Partners) -> Founding {
     })
 }
 
-/// Connects fresh nodes that have these addresses by their own files, and gives them ten seconds. The number of voters
-/// of each cluster that begins, and what each node waits for in the end.
+/// Connects new nodes that have the addresses `own` in their files, and runs them for ten seconds.
+/// Returns the number of voters of each cluster that was formed, and what each node is finally
+/// waiting for.
 fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
     let rows = own.iter().zip(files).enumerate();
     let mut nodes: Vec<Founding> =
@@ -63,7 +65,8 @@ fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
     (begun.into_values().collect(), waits.collect())
 }
 
-/// Each file has a host name for its own node and IP addresses for the others. They waited for ever.
+/// Each file has a host name for its node and IP addresses for the partners. The nodes must not
+/// wait indefinitely.
 #[test]
 fn partners_may_be_named_otherwise_than_by_themselves() {
     let files: [Partners; 3] = [
@@ -74,7 +77,7 @@ fn partners_may_be_named_otherwise_than_by_themselves() {
     assert_eq!(found(&["pg0:1", "pg1:1", "pg2:1"], &files).0, vec![3]);
 }
 
-/// Each pair would be a majority of the two that their files name. Promise P3.
+/// Each pair would be a majority of the two nodes that its files list. Promise P3.
 #[test]
 fn an_address_that_leads_to_several_nodes_founds_nothing() {
     let files: [Partners; 4] = [&[("any:1", 1)], &[("any:1", 0)], &[("any:1", 3)], &[("any:1", 2)]];
@@ -83,7 +86,7 @@ fn an_address_that_leads_to_several_nodes_founds_nothing() {
     assert!(waits[1].starts_with("another raft.partner_addrs: any:1 stands there"), "{waits:?}");
 }
 
-/// The file of one node was copied to the next, and its own address was left in it.
+/// One node's file was copied to another node without changing `self_addr`.
 #[test]
 fn two_nodes_with_one_address_are_told_so() {
     let files: [Partners; 3] =
@@ -102,7 +105,7 @@ fn a_node_with_several_names_counts_once() {
     assert!(waits[0].contains("several lead to the same one"), "{waits:?}");
 }
 
-/// Of the node of this number, which has this address in its own file.
+/// Returns the handshake of the node with this number, whose `self_addr` is `addr`.
 fn greeting(number: usize, addr: &str) -> Greeting {
     let (id, name, raft_addr) = (number as RaftId, format!("n{number}"), addr.to_owned());
     Greeting { id, name, addr: raft_addr.clone(), raft_addr, ..Greeting::default() }
@@ -110,14 +113,14 @@ fn greeting(number: usize, addr: &str) -> Greeting {
 
 const PARTNERS: Partners<'static> = &[("b:1", 1), ("c:1", 2)];
 
-/// Node 0, which has the lowest address of three. The others have just greeted it.
+/// Returns node 0, which has the lowest of three addresses and has just connected to both partners.
 fn lowest() -> Founding {
     let mut node = node(0, "a:1", PARTNERS);
     PARTNERS.iter().for_each(|(addr, number)| node.greeted(greeting(*number, addr)));
     node
 }
 
-/// Node 1, between the other two.
+/// Returns node 1, whose address is between the other two.
 fn middle() -> Founding {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
     node.greeted(greeting(0, "a:1"));
@@ -144,7 +147,7 @@ fn a_node_alone_founds_nothing_and_names_missing_partners() {
     }
 }
 
-/// A slow partner is a member from the beginning, and one that is down is not waited for.
+/// A slow partner becomes an initial member, but a partner that is down is not awaited.
 #[test]
 fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
     let mut two = node(0, "a:1", PARTNERS);
@@ -152,7 +155,7 @@ fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
     assert!(
         two.advance(2_999, Traces::None).is_empty() && !two.advance(3_000, Traces::None).is_empty()
     );
-    // Each vote: its sender, its founder, and the node in whose name it is given.
+    // Each vote consists of its sender, its founder, and the node on whose behalf it is cast.
     let founds = |votes: &[[RaftId; 3]], now| {
         let mut node = lowest();
         assert!(!begins(&node.advance(100, Traces::None)));
@@ -167,7 +170,8 @@ fn a_founder_waits_for_partners_and_promises_for_three_seconds() {
     assert!(!founds(&[[1, 9, 1], [1, 0, 2]], 3_000), "neither is its own vote for this founder");
 }
 
-/// The data may be those of a cluster, and a partner that is silent a member of it. Promise P3.
+/// The data may belong to an existing cluster, and an unreachable partner may be a member of it.
+/// Promise P3.
 #[test]
 fn a_founder_waits_until_the_data_directories_are_known() {
     let unknown = || Traces::Unknown("n1".into());
@@ -178,7 +182,8 @@ fn a_founder_waits_until_the_data_directories_are_known() {
     assert!(!lowest().advance(3_000, unknown()).is_empty(), "all are there, and in no cluster");
 }
 
-/// It would stop at the state of the cluster that it has just founded with them. Promise P7.
+/// An older node would otherwise stop when it reads the state of the cluster that it has just
+/// helped to form. Promise P7.
 #[test]
 fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
     let key = Some(NodeKey([7; 32]));
@@ -200,7 +205,8 @@ fn no_key_is_told_beside_a_founder_that_cannot_read_it() {
     assert_eq!((told("0.2.0"), told("0.1.0")), (key, None));
 }
 
-/// Two founders with one vote would found two clusters, and a lost vote none. Promise P3.
+/// A vote counted by two founders could form two clusters, and a lost vote could prevent any.
+/// Promise P3.
 #[test]
 fn a_vote_moves_only_from_a_founder_that_will_never_found() {
     let asks = |founder| PeerMessage::FoundingVoteRequest { founder, at: None };
@@ -214,7 +220,7 @@ fn a_vote_moves_only_from_a_founder_that_will_never_found() {
         }) => *voted_for,
         other => panic!("{other:?}"),
     };
-    // Node 0 has the vote, and then node 2 asks for it.
+    // Node 0 has the vote, and then node 2 requests it.
     let second = |bend: &dyn Fn(&mut Founding)| {
         let mut node = middle();
         assert_eq!(goes_to(node.received(0, "a:1", asks(0))), 0);
@@ -236,7 +242,7 @@ fn a_vote_moves_only_from_a_founder_that_will_never_found() {
     let mut asked = middle();
     assert!(asked.received(2, "c:1", asks(0)).is_empty(), "in another's name");
     assert_eq!([2, 0].map(|id| goes_to(asked.received(id, "", asks(id)))), [2, 2]);
-    // Its own vote goes to a lower address alone.
+    // A node's vote for itself moves only to a lower address.
     let own = |founder| {
         let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);
         node.greeted(greeting(2, "c:1"));
@@ -264,7 +270,7 @@ fn the_others_wait_for_the_lowest_address_and_for_its_conclusion() {
     assert_eq!(node.advance(5_100, Traces::None).len(), 1, "it begins, and has nothing to keep");
 }
 
-/// It is asked again while it does not answer.
+/// The join request is repeated until it is answered.
 #[test]
 fn a_node_beside_a_cluster_joins_it_and_founds_none() {
     let mut node = lowest();
@@ -274,7 +280,7 @@ fn a_node_beside_a_cluster_joins_it_and_founds_none() {
     let asks = [100, 599, 600]
         .map(|now| node.advance(now, Traces::None).iter().filter(|o| is_join(o)).count());
     assert_eq!(asks, [1, 0, 1]);
-    // A member of it may be at an address that no file names.
+    // A member of that cluster may be at an address that no file lists.
     let founds = |addr: &str| {
         let heard_of = Some(HeardOf { addr: addr.into(), ..HeardOf::default() });
         let standing = FoundingStatus { heard_of, ..FoundingStatus::default() };
@@ -285,7 +291,7 @@ fn a_node_beside_a_cluster_joins_it_and_founds_none() {
     assert!(founds("b:1") && !founds("z:1"), "at b:1 is a node without a cluster");
 }
 
-/// Those that a recovery left behind cannot admit it, and answer as before.
+/// Nodes that a recovery left behind still respond, but cannot admit the new node.
 #[test]
 fn a_fresh_node_joins_the_cluster_that_was_recovered() {
     let asked = |epochs: [u64; 2]| {
@@ -305,7 +311,7 @@ fn a_fresh_node_joins_the_cluster_that_was_recovered() {
     assert_eq!([asked([0, 1]), asked([1, 0])], ["c:1", "b:1"]);
 }
 
-/// It knows no arbiter, and passes nothing on. Promise P7.
+/// A partitioned member knows no arbiter and cannot forward the request. Promise P7.
 #[test]
 fn a_member_that_is_cut_off_keeps_no_fresh_node_outside() {
     let mut node = lowest();
@@ -346,7 +352,8 @@ fn each_partner_is_asked_once_by_the_name_that_it_has_itself() {
     assert_eq!(asked(&mut node), ["b:1"]);
 }
 
-/// The node that gave the vote knew that its founder stands behind another, and may have given it again. Promise P3.
+/// The voter knew that its founder had voted for another node, and may have voted again. Promise
+/// P3.
 #[test]
 fn a_founder_that_gave_way_counts_no_earlier_vote() {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);

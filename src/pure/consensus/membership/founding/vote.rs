@@ -1,4 +1,5 @@
-//! Votes for a founder: asked for, given to one alone, and void where it can never found.
+//! Handles the votes for a founder. Each node votes for only one founder, and a vote becomes
+//! obsolete if that founder can never form the cluster.
 use super::{Founding, FoundingOutput};
 use crate::cluster::RaftId;
 use crate::cluster::state::Member;
@@ -15,7 +16,7 @@ impl Founding {
         self.fresh_configured().map(say).collect()
     }
 
-    /// A message about founding from the node `from`.
+    /// Handles a cluster formation message from the node `from`.
     pub fn received(
         &mut self,
         from: RaftId,
@@ -64,7 +65,7 @@ impl Founding {
         outputs
     }
 
-    /// The founder concluded. Only a genesis that counts us in is ours.
+    /// Handles the founder's result. A genesis is accepted only if it includes this node.
     fn told(&mut self, genesis: Genesis) -> Vec<FoundingOutput> {
         let ours = genesis.voters.iter().any(|(id, _)| *id == self.own);
         if !ours || self.founding_record.genesis.is_some() {
@@ -74,7 +75,7 @@ impl Founding {
         vec![FoundingOutput::Persist(self.founding_record.clone()), FoundingOutput::Begin(genesis)]
     }
 
-    /// A promise to a founder that can never found is no promise.
+    /// Releases this node's vote if its founder can never form the cluster.
     pub(super) fn release_void_vote(&mut self) {
         let Some(to) = self.founding_record.voted_for.filter(|to| *to != self.own) else { return };
         let founder = self.peers.get(&to);

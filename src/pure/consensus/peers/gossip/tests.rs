@@ -1,4 +1,4 @@
-//! What a node knows of the others, and for how long.
+//! Tests what a node knows about its peers, and for how long.
 use super::*;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, Initialize, Member};
@@ -6,7 +6,7 @@ use crate::consensus::context::{Example, Role};
 use crate::consensus::message::Named;
 
 impl Gossip {
-    /// Of node 1, to which these have sent a Raft message just now.
+    /// Returns the gossip state of node 1, to which these nodes have just sent a Raft message.
     pub fn with_answers(ctx: &Context, of: &[RaftId]) -> Gossip {
         let (mut gossip, mut out) = (Gossip::new(1), Outbox::default());
         for id in of {
@@ -26,7 +26,7 @@ fn facts(raft_id: RaftId, serial: u64) -> Facts {
     Facts { raft_id, name, serial, has_postgres: true, ..Facts::default() }
 }
 
-/// Addresses that something was sent to.
+/// Returns the addresses to which messages were sent.
 fn sent(out: &mut Outbox) -> Vec<String> {
     let outputs = out.take().persist(|_| Ok::<(), ()>(())).expect("nothing is written");
     let to = |output| match output {
@@ -36,7 +36,7 @@ fn sent(out: &mut Outbox) -> Vec<String> {
     outputs.into_iter().filter_map(to).collect()
 }
 
-/// A connection stands for long after the host at its other end is gone.
+/// A connection can stay open long after the remote host has failed.
 #[test]
 fn a_node_that_answers_is_connected_and_was_heard_lately() {
     let example = Example::of(ClusterState::default());
@@ -85,7 +85,7 @@ fn the_last_sign_of_a_node_outlives_its_connection() {
     assert_eq!(gossip.last_sign(2), None);
 }
 
-/// The own polls may end in another order than they began, and a daemon counts anew after its start.
+/// Local polls may finish out of order, and a daemon restarts its serial numbers when it starts.
 #[test]
 fn only_older_facts_about_oneself_are_no_news() {
     let example = Example::of(ClusterState::default());
@@ -98,8 +98,8 @@ fn only_older_facts_about_oneself_are_no_news() {
     assert!(is_news(2_000, 1, 5) && is_news(2_000, 1, 0) && is_news(2_000, 2, 4));
 }
 
-/// A partner is dialled at the address of our file, and may have another in its own. A word about an address counts
-/// for nothing.
+/// A partner is dialed at the address in the local file, which may differ from its `self_addr`. An
+/// address that a peer merely claims is not trusted.
 /// Spec: SEC-9.
 #[test]
 fn a_partner_answers_at_its_address_and_does_not_only_claim_it() {
@@ -191,8 +191,8 @@ fn nodes_that_leave_and_the_newest_timeline_are_known_by_facts() {
     assert!(gossip.set_leaving().leaving);
 }
 
-/// It was promoted by hand, and ended before it was asked. A leader that began the same timeline at the same place would
-/// be followed by it, though it has commits of its own.
+/// The server was promoted manually and exited before it was polled. If a leader started the same
+/// timeline at the same LSN, the server would follow it despite having different commits.
 #[test]
 fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
     let initialize = Initialize::Done { system_identifier: String::from("7") };
@@ -216,7 +216,7 @@ fn the_timeline_of_a_stopped_server_is_known_by_its_files() {
     assert_eq!(newest("8", &mut out), 4, "they are another cluster's");
 }
 
-/// Else a process with a member's key could make every node dial the whole network.
+/// Otherwise a process with a member's key could make every node dial the whole network.
 /// Spec: SEC-9.
 #[test]
 fn a_book_of_a_whole_network_is_none() {
@@ -227,7 +227,7 @@ fn a_book_of_a_whole_network_is_none() {
     assert_eq!(gossip.books[&2].len(), 5, "the one before still counts");
 }
 
-/// One that was removed names no other any more.
+/// The address book of a removed member no longer applies.
 #[test]
 fn only_members_name_members() {
     let is_known = |members: &[RaftId]| {
@@ -240,7 +240,8 @@ fn only_members_name_members() {
     assert!(is_known(&[1, 2]) && !is_known(&[1]));
 }
 
-/// Its facts would stay for good, and a leader take it for a synchronous standby: no member could lead after that one.
+/// Otherwise its facts would persist, and a leader could choose it as a synchronous standby. No
+/// member could then succeed that leader.
 /// Spec: SEC-16.
 #[test]
 fn a_member_that_was_removed_is_heard_no_more() {
@@ -254,7 +255,7 @@ fn a_member_that_was_removed_is_heard_no_more() {
     assert!(is_heard(vec![]) && !is_heard(vec![4]));
 }
 
-/// Every member that its log names may have been replaced while this node was away.
+/// Every member in this node's log may have been replaced while this node was down.
 #[test]
 fn a_partner_that_does_not_count_is_told_of_where_no_arbiter_is_known() {
     let mut example = Example::of(ClusterState::default());

@@ -1,10 +1,10 @@
-//! How long commits have been waiting for standbys, as the facts of a primary tell.
+//! Tests how a primary's facts report the LSN since which commits have waited for standbys.
 use super::*;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::ClusterState;
 use crate::consensus::context::{Example, Role, Settings};
 
-/// PostgreSQL does not say it, and who may lead depends on it. Promise P2.
+/// PostgreSQL does not report this value, and eligibility to lead depends on it. Promise P2.
 #[test]
 fn a_primary_tells_since_when_it_waits_for_which_copies() {
     let (own, cluster) = (Settings::example(1), ClusterState::default());
@@ -29,7 +29,7 @@ fn a_primary_tells_since_when_it_waits_for_which_copies() {
     assert_eq!(waits(6, "c", 400), (400, vec![]), "another is named");
 }
 
-/// It may have acknowledged something alone in between. Promise P2.
+/// The server may have acknowledged commits without a standby in between. Promise P2.
 #[test]
 fn since_when_commits_wait_is_known_of_one_server_alone() {
     let (example, mut gossip) = (Example::of(ClusterState::default()), Gossip::new(1));
