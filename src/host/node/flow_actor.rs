@@ -1,8 +1,8 @@
-//! One actor for each running flow: the node's own, its child, and so on.
+//! Runs each flow in an actor: one for the `node` flow, one for its child, and so on.
 //!
-//! It owns the flow's [`Frame`], hands inputs to it, and carries out its orders: begins operations,
-//! cancels them when their state is left, wakes itself, and ends. The rules among the flows stand
-//! in [`crate::pure::machine::stack`], which the simulator runs too.
+//! The actor owns the flow's [`Frame`], passes inputs to it and executes its commands: it starts
+//! operations, cancels them when their state is left, sets timers and stops. The supervision rules
+//! are in [`crate::pure::machine::stack`], which the simulator also runs.
 mod ledger;
 
 use std::io;
@@ -29,7 +29,7 @@ use surus_pure::view::{MachineView, Recorded, TransitionView};
 /// Transitions kept in memory for `dump`.
 const TRANSITIONS_MAX: usize = 50;
 
-/// The whole situation, sent at every cycle, changed or not.
+/// The complete situation, sent in every HA loop iteration whether or not it has changed.
 #[derive(Message, Clone)]
 #[rtype(result = "()")]
 pub struct SituationChanged(pub Arc<Situation>);
@@ -47,7 +47,7 @@ struct ChildEnded(Answer);
 /// Called once, with the result of the flow.
 pub type OnEnd = Box<dyn FnOnce(Result<Report, Problem>)>;
 
-/// The actor of one running flow.
+/// The actor that runs one flow.
 pub struct FlowActor {
     frame: Frame,
     first: Vec<Order>,
@@ -55,13 +55,14 @@ pub struct FlowActor {
     work: Vec<SpawnHandle>,
     child: Option<Addr<FlowActor>>,
     on_end: Option<OnEnd>,
-    /// Tells this actor from an earlier one of the same flow.
+    /// Distinguishes this actor from an earlier actor of the same flow.
     number: u64,
     view: MachineView,
 }
 
 impl FlowActor {
-    /// The node's own flow; its first record is written, or was by an earlier daemon.
+    /// Creates the actor for the `node` flow. Writes the flow's first record, unless an earlier
+    /// daemon run already wrote it.
     pub fn node(context: Rc<NodeContext>, on_end: OnEnd) -> FlowActor {
         let last = last_record(&context, flows::NODE);
         let known = last.is_some();
@@ -109,7 +110,7 @@ impl FlowActor {
         actor
     }
 
-    /// Shows a transition: one line in the log, one row in `dump`.
+    /// Logs a transition and adds it to the rows shown by `dump`.
     fn note(&mut self, entry: JournalEntry, record: Recorded) {
         let JournalEntry { flow, seq, from, to, cause, .. } = entry;
         let from = from.unwrap_or_default();
@@ -215,7 +216,7 @@ impl FlowActor {
     }
 }
 
-/// This node's own part of the input of a flow that begins.
+/// Returns the node-local part of the input for a starting flow.
 fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
     let mut seen = context.seen.borrow_mut();
@@ -230,12 +231,12 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     }
 }
 
-/// A new identity for one run of a flow.
+/// Generates a new ID for one run of a flow.
 fn fresh_id() -> String {
     random_id().to_string()
 }
 
-/// Nothing in it is ever pinned.
+/// No field of the actor is ever pinned.
 impl Unpin for FlowActor {}
 
 impl Actor for FlowActor {

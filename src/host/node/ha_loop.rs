@@ -1,5 +1,5 @@
-//! The cycle: computes the situation on every change and at least once in `loop_wait`, and sends it
-//! to the node's flow. Also runs the housekeeping, once in `loop_wait`.
+//! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
+//! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -31,10 +31,10 @@ use surus_pure::patroni::admin::pause::second_primaries;
 use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
 
-/// Pause before a scheduled restart that is due looks again for the facts about the server.
+/// Retry interval for a due scheduled restart while the facts about the server are still unknown.
 const FACTS_AGAIN_MS: u64 = 200;
 
-/// Runs the cycles until the node's flow has ended.
+/// Runs the HA loop until the `node` flow has finished.
 pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
     let (node, mut view) = (node.into(), context.view.clone());
     let mut pulse_at = clock::now();
@@ -67,8 +67,9 @@ fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>)
     node.do_send(SituationChanged(Arc::new(situation(context))));
 }
 
-/// Sends the situation of each new view while the housekeeping waits for PostgreSQL or a disk: a grant does not wait
-/// with it. A new configuration does, and all after it: the housekeeping goes by one.
+/// Sends the situation for each new view while housekeeping is blocked on PostgreSQL or a disk, so
+/// that a lease grant is not delayed. A view with a new configuration, and all later views, must
+/// wait, because a housekeeping pass uses a single configuration.
 async fn follow_view(
     context: &Rc<NodeContext>,
     node: &Recipient<SituationChanged>,
@@ -81,13 +82,13 @@ async fn follow_view(
     std::future::pending().await
 }
 
-/// `None`: the cluster has no configuration yet.
+/// Returns the configuration version, or `None` if the cluster has no configuration yet.
 fn config_version(view: &View) -> Option<u64> {
     view.cluster.config.as_ref().map(|_| view.cluster.config_version)
 }
 
-/// Milliseconds until the next cycle: until the housekeeping, the lease's deadline, the expiry of
-/// a report or a scheduled restart, whichever comes first; at least 1.
+/// Returns the milliseconds (at least 1) until the next HA loop iteration: the earliest of
+/// housekeeping, the lease deadline, the expiry of a report and a scheduled restart.
 fn next_wake(context: &NodeContext, pulse_at: u64) -> u64 {
     let now = clock::now();
     let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
@@ -101,7 +102,8 @@ async fn pulse(context: &Rc<NodeContext>) {
     monitor::watch_data(context).await;
     follow_configuration(context).await;
     monitor::keep_pending_restart(context).await;
-    // First: a slot that is dropped while it is named would hold up every consumer.
+    // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
+    // block every consumer.
     synchronized::keep_awaited_slots(context).await;
     physical::keep_slots(context).await;
     logical::keep_logical_slots(context);
@@ -123,8 +125,9 @@ async fn pulse(context: &Rc<NodeContext>) {
     context.log_sentence();
 }
 
-/// The primaries beside the leader, if they are others than before. In a pause nothing is done about one that was
-/// made by hand; a person has to know of it.
+/// Returns the primaries other than the leader, if that set has changed since the last call. While
+/// the cluster is paused Surus does not act on a manually promoted member, so an operator must be
+/// informed.
 fn new_second_primaries(context: &NodeContext) -> Option<String> {
     let found = context.with_snapshot(|look| {
         let found: Vec<_> = second_primaries(look).iter().map(ToString::to_string).collect();
@@ -135,7 +138,7 @@ fn new_second_primaries(context: &NodeContext) -> Option<String> {
     (!found.is_empty() && found != before).then_some(found)
 }
 
-/// Puts the replicated configuration into force for the decisions that follow.
+/// Makes the replicated configuration effective for subsequent decisions.
 pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     let view = context.view();
     let version = config_version(&view);
@@ -160,7 +163,7 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
 
 async fn follow_configuration(context: &Rc<NodeContext>) {
     let version = context.seen.borrow().versions.dynamic;
-    // While the cluster is created its configuration is left alone, and put into force afterwards.
+    // During bootstrap the configuration is left unchanged. It is applied afterwards.
     let is_applied = context.seen.borrow().versions.applied == version;
     let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
     if is_applied && !config_files::left_archive_is_over(context) || context.is_creating() {
@@ -173,7 +176,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
                 context.warn_once(&format!("a copy for Patroni is not kept: {problem}"));
             }
         }
-        // Tried again with the next housekeeping.
+        // The next housekeeping pass retries.
         Err(problem) => {
             context.warn_once(&format!("the configuration could not be applied: {problem}"));
         }
@@ -181,8 +184,8 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     context.wake.cycle.notify_one();
 }
 
-/// Runs the scheduled restart when it is due. One whose time came in a pause, or long ago, is dropped: the
-/// operator does not expect it any more.
+/// Runs the scheduled restart when it is due. A restart that became due during a pause or is long
+/// overdue is dropped, because the operator no longer expects it.
 fn run_scheduled_restart(context: &Rc<NodeContext>) {
     if restart_due_in_ms(context) != Some(0) {
         return;
@@ -220,13 +223,14 @@ fn was_restarted(context: &NodeContext, schedule: &serde_json::Value) -> bool {
     schedule[STARTED].as_str().zip(now).is_some_and(|(then, now)| then != now)
 }
 
-/// Milliseconds until the scheduled restart, 0 if it is overdue; `None`: none is scheduled.
+/// Returns the milliseconds until the scheduled restart, 0 if it is overdue, or `None` if no
+/// restart is scheduled.
 fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
     let schedule = context.asked.scheduled_restart.borrow();
     let (at, now) = (time_of(schedule.get()?)?, Timestamp::now());
     let left_ms = u64::try_from(at.as_millisecond() - now.as_millisecond()).unwrap_or(0);
     let server = &context.seen.borrow().server;
-    // After the daemon's own start it is not known at once which server runs.
+    // Right after the daemon starts, it is not yet known which server is running.
     let is_unknown =
         server.postmaster_alive && server.sql.is_none() && server.sql_failure.is_none();
     let waits = is_unknown && !is_stale(at, now, context.dynamic().loop_wait_ms);
@@ -237,7 +241,7 @@ fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
     schedule.get("schedule")?.as_str()?.parse().ok()
 }
 
-/// The present situation of this node.
+/// Computes the current situation of this node.
 pub fn situation(context: &NodeContext) -> Situation {
     let view = context.view();
     let dynamic = context.dynamic();
@@ -276,7 +280,7 @@ pub fn situation(context: &NodeContext) -> Situation {
     })
 }
 
-/// The facts about this node, with what only the consensus knows of them.
+/// Returns this node's facts, including the parts that only consensus tracks.
 fn own_facts(context: &NodeContext, view: &View) -> Facts {
     let mut own = context.facts(0);
     let kept = view.facts.get(&context.id).and_then(|heard| heard.facts.sql.as_ref());

@@ -1,4 +1,5 @@
-//! The node's reports on itself: facts for the other members, views and sentences for REST.
+//! Reports this node's state: facts for the other members, and views and status messages for the
+//! REST API.
 use std::sync::Arc;
 
 use crate::config::local_member;
@@ -23,21 +24,22 @@ use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::view::{LocalView, WatchdogView};
 
-/// The wall clock at which `pre_promote` failed, for as long as that keeps this node from leading.
+/// Returns the wall-clock time of the last `pre_promote` failure, as long as that failure prevents
+/// this node from leading.
 fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
     let (at, wall) = seen.pre_promote_failed.as_ref()?;
     has_declined(*at, ttl_ms, clock::now()).then(|| wall.clone())
 }
 
 impl NodeContext {
-    /// True on a node tagged `nofailover`, or with no priority: no other member will ever follow it
-    /// as the leader.
+    /// Returns true if the node is tagged `nofailover` or has failover priority 0, so that it never
+    /// becomes leader.
     pub fn never_leads(&self) -> bool {
         self.facts(0).nofailover()
     }
 
-    /// Facts about this node, for the other members. They carry the `round` of the consensus that
-    /// asked for them; 0: none did.
+    /// Returns this node's facts for the other members. They carry the consensus `round` that
+    /// requested them, or 0 if unrequested.
     pub fn facts(&self, round: u64) -> Facts {
         let config = self.config();
         let state = self.pg_state();
@@ -92,43 +94,45 @@ impl NodeContext {
         }
     }
 
-    /// Time in ms for which the flow `node` has been in its state.
+    /// Returns the time in ms for which the `node` flow has been in its current state.
     fn since_last_transition(&self) -> Millis {
         let machines = self.machines.borrow();
         machines.get(Node::ID).map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
     }
 
-    /// The pause is applied here and, where this node leads, its guard has no deadline.
+    /// Returns true if the pause is in effect on this node and, if the node is the leader, its
+    /// guard has no deadline.
     fn acts_as_paused(&self) -> bool {
         let view = self.view();
         let leads = view.cluster.lease.as_ref().is_some_and(|lease| lease.holder == self.id);
         view.cluster.pause_is_in_force() && (!leads || view.lease.deadline == Some(NEVER))
     }
 
-    /// State of PostgreSQL in Patroni's terms.
+    /// Returns PostgreSQL's state in Patroni's terms.
     pub fn pg_state(&self) -> PgState {
         let seen = self.seen.borrow();
         match (&seen.shown.doing, seen.server.postmaster_alive, &seen.server.sql) {
             (Some((_, doing)), _, _) => *doing,
             (None, true, Some(_)) => PgState::Running,
-            // It accepts connections, though not ours.
+            // The server accepts connections, although not Surus's.
             (None, true, None) if seen.server.sql_failure.is_some() => PgState::Running,
             (None, true, None) => PgState::Starting,
             (None, false, _) if seen.phase() == Phase::Building => PgState::CreatingReplica,
             (None, false, _) => match seen.shown.rest {
-                // In a pause somebody stopped it. Patroni says so, too.
+                // During a pause, assume that an operator stopped the server. Patroni reports the
+                // same.
                 PgState::Crashed if self.view().cluster.is_paused() => PgState::Stopped,
                 rest => rest,
             },
         }
     }
 
-    /// True while this node creates the cluster.
+    /// Returns true while this node is bootstrapping the cluster.
     pub fn is_creating(&self) -> bool {
         self.seen.borrow().phase() == Phase::Initialising
     }
 
-    /// Role of PostgreSQL here while it is in recovery.
+    /// Returns the role that the local PostgreSQL has while it is in recovery.
     pub fn standby_role(&self) -> Role {
         let view = self.view.borrow();
         let leads = view.cluster.lease.as_ref().is_some_and(|l| l.purpose == Purpose::Lead);
@@ -136,8 +140,8 @@ impl NodeContext {
         if leads && view.lease.held && follows { Role::StandbyLeader } else { Role::Replica }
     }
 
-    /// Reason to refuse a request over REST to replace the data: it belongs to another cluster.
-    /// `None`: it does not.
+    /// Returns the reason to reject a REST request to replace the data if that data belongs to a
+    /// different cluster, and `None` otherwise.
     pub fn holds_foreign_data(&self) -> Option<String> {
         let (data, view) = (self.seen_data(), self.view());
         let cluster = view.cluster.system_identifier();
@@ -150,7 +154,7 @@ impl NodeContext {
         self.seen.borrow().server.data.clone()
     }
 
-    /// Publishes the view of a flow that runs.
+    /// Publishes the view of a running flow.
     pub fn show(&self, (by, view): Shown) {
         if view.flow == "node" {
             self.seen.borrow_mut().node_state = State::from_text(&view.state);
@@ -159,7 +163,7 @@ impl NodeContext {
         self.publish();
     }
 
-    /// Removes the view of a flow that was cancelled; that of a successor stays.
+    /// Removes the view of a cancelled flow, unless a successor has already replaced it.
     pub fn hide(&self, by: u64, flow: &str) {
         let mut machines = self.machines.borrow_mut();
         if machines.get(flow).is_some_and(|(shown_by, _)| *shown_by == by) {
@@ -170,7 +174,7 @@ impl NodeContext {
         }
     }
 
-    /// Publishes the state of flows and guard to REST.
+    /// Publishes the state of the flows and the guard to the REST API.
     pub fn publish(&self) {
         let machines = self.machines.borrow();
         let guard = self.guarding.process.borrow().as_ref().map(|g| g.view()).unwrap_or_default();
@@ -195,7 +199,7 @@ impl NodeContext {
         watchdog_device::view(&config.watchdog, shared.watchdog.as_ref(), problem)
     }
 
-    /// Calls `judge` with the present state, as REST sees it.
+    /// Calls `evaluate` with the current state as the REST API sees it.
     pub fn with_snapshot<T>(&self, judge: impl FnOnce(&Snapshot) -> T) -> T {
         let (view, dynamic, config) = (self.view(), self.dynamic(), self.config());
         let local = self.local.borrow().clone();
@@ -208,7 +212,7 @@ impl NodeContext {
         })
     }
 
-    /// Logs the sentence of this cycle when it is another one than before.
+    /// Logs the status message of this HA loop iteration if it has changed.
     pub fn log_sentence(&self) {
         let sentence = self.sentence(&self.seen.borrow());
         let mut seen = self.seen.borrow_mut();

@@ -1,5 +1,5 @@
-//! A made-up node for tests: its view of the cluster is what a test says, and neither a consensus nor
-//! PostgreSQL runs beside it. Its decisions are seen in milliseconds.
+//! A fake node for tests. The test sets its cluster view, and neither consensus nor PostgreSQL
+//! runs, so its decisions can be observed within milliseconds.
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -44,7 +44,7 @@ const FILE: &str = "scope: demo\nname: n1\nrestapi: {listen: '127.0.0.1:8008'}\n
     postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
     authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
 
-/// PostgreSQL 16, which refuses the value `bad` of every setting.
+/// A fake PostgreSQL 16 that rejects the value `bad` for every setting.
 const POSTGRES: &str = r#"name=$(sed -n "s/ = 'bad'$//p" "$4/postgresql.conf" 2> /dev/null)
 if test -n "$name"; then
     echo "LOG:  invalid value for parameter \"$name\": \"bad\""
@@ -52,17 +52,17 @@ if test -n "$name"; then
 fi
 echo 'postgres (PostgreSQL) 16.1'"#;
 
-/// The node n1, whose id is 1, beside the member n2; there is no cluster and no leader.
+/// The node n1 with ID 1, and a second member n2. Initially there is no cluster and no leader.
 pub struct MadeUp {
-    /// The values that its flows would share.
+    /// The state that the node's flows would share.
     pub context: Rc<NodeContext>,
-    /// Its directory, with the file `surus.yml` and the data directory `data`.
+    /// The node's directory, which contains `surus.yml` and the data directory `data`.
     pub dir: TempDir,
     view: watch::Sender<Arc<View>>,
 }
 
 impl MadeUp {
-    /// As [`MadeUp::new`], with programs, and a guard that is armed for the lease 3.
+    /// Like [`FakeNode::new`], but with fake binaries and a guard that is armed for lease epoch 3.
     pub fn armed(more: &str) -> MadeUp {
         let node = MadeUp::new(more);
         node.install_programs();
@@ -72,7 +72,8 @@ impl MadeUp {
         node
     }
 
-    /// `more` are lines for the end of its file, in the section `postgresql`; `DIR` stands for its directory.
+    /// Creates a node. `more` is appended to its configuration file, inside the `postgresql`
+    /// section. `DIR` is replaced by the node's directory.
     pub fn new(more: &str) -> MadeUp {
         let dir = tempfile::tempdir().expect("a directory");
         let place = dir.path();
@@ -120,7 +121,8 @@ impl MadeUp {
         MadeUp { context, dir, view: view_in }
     }
 
-    /// A node with a pipe as its watchdog, which can be used while [`MadeUp::read_watchdog`]'s file is open.
+    /// Creates a node whose watchdog device is a FIFO. The device is usable while the file returned
+    /// by [`FakeNode::read_watchdog`] is open.
     pub fn with_watchdog() -> MadeUp {
         let node = MadeUp::new("watchdog: {mode: automatic, driver: testing, device: DIR/pipe}\n");
         let device = node.dir.path().join("pipe");
@@ -128,21 +130,22 @@ impl MadeUp {
         node
     }
 
-    /// The reading end of its watchdog.
+    /// Opens the read end of the watchdog FIFO.
     pub fn read_watchdog(&self) -> File {
         let device = self.dir.path().join("pipe");
         let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(device);
         opened.expect("it opens")
     }
 
-    /// An earlier life of its daemon has left the watchdog counting.
+    /// Simulates a watchdog that an earlier daemon run left active.
     pub fn leave_watchdog_counting(&self) {
         let notes = self.dir.path().join("pipe.notes/pipe");
         std::fs::create_dir_all(&notes).expect("a directory");
         std::fs::write(notes.join("state"), "active\n").expect("written");
     }
 
-    /// Puts a cluster into the data directory whose control file cannot be read; returns the path of its PG_VERSION.
+    /// Puts a cluster with an unreadable control file into the data directory, and returns the path
+    /// of its PG_VERSION.
     pub fn has_data(&self) -> PathBuf {
         self.install("pg_controldata", "exit 1");
         let version = self.dir.path().join("data/PG_VERSION");
@@ -150,12 +153,12 @@ impl MadeUp {
         version
     }
 
-    /// Changes the view that the consensus published last.
+    /// Modifies the view that consensus last published.
     pub fn see(&self, change: impl FnOnce(&mut View)) {
         self.view.send_modify(|view| change(Arc::make_mut(view)));
     }
 
-    /// The cluster exists, and this member holds the lease.
+    /// Marks the cluster as initialized and gives the lease to `holder`.
     pub fn lease(&self, holder: RaftId) {
         self.see(|view| {
             let system_identifier = String::from("7");
@@ -165,7 +168,7 @@ impl MadeUp {
         });
     }
 
-    /// The log says that this member was promoted where the timeline `left` was at `lsn`.
+    /// Adds a history row stating that `name` was promoted at `lsn` on timeline `left`.
     pub fn promoted(&self, name: &str, left: u32, lsn: u64) {
         let (reason, timestamp) = (String::new(), String::new());
         let new_leader = name.to_owned();
@@ -173,7 +176,7 @@ impl MadeUp {
         self.see(|view| view.cluster.history.push(row));
     }
 
-    /// Its PostgreSQL streams from this server, or should.
+    /// Sets the upstream that the node's PostgreSQL is meant to stream from.
     pub fn follow(&self, source: &Source) {
         let record = Record {
             seq: 1,
@@ -187,13 +190,13 @@ impl MadeUp {
         self.context.flows.borrow_mut().note(&Machine::resume(record).0);
     }
 
-    /// These facts have just arrived, and no others ever did.
+    /// Replaces all member reports with `facts`, received just now.
     pub fn hear(&self, facts: Facts) {
         let heard = (facts.raft_id, Heard { facts: facts.into(), heard_at: clock::now() });
         self.see(|view| view.facts = [heard].into());
     }
 
-    /// Facts of this node itself are there as well, before all others; they say nothing.
+    /// Adds an empty report from this node itself, which sorts before all other reports.
     pub fn hear_itself(&self) {
         let own = Heard { heard_at: clock::now(), ..Heard::default() };
         self.see(|view| {
@@ -201,49 +204,50 @@ impl MadeUp {
         });
     }
 
-    /// Puts this dynamic configuration into force; the log does not have it.
+    /// Makes this dynamic configuration effective without adding it to the replicated state.
     pub fn configure(&self, config: &Value) {
         self.context.dynamic.send_replace(Arc::new(Dynamic::from_value(Some(config))));
     }
 
-    /// PostgreSQL has given this answer last.
+    /// Sets the result of the last PostgreSQL poll.
     pub fn answer(&self, sql: SqlFacts) {
         self.context.seen.borrow_mut().server.sql = Some(sql);
     }
 
-    /// Its PostgreSQL runs, and is reached by this login.
+    /// Marks PostgreSQL as running and reachable through `login`.
     pub fn runs_at(&self, login: Connection) {
         self.context.server.borrow_mut().as_mut().expect("it has one").connection = login;
         self.context.seen.borrow_mut().server.postmaster_alive = true;
     }
 
-    /// Puts its data where a disk has no room: nothing is free below /proc.
+    /// Simulates a full disk by moving the data directory under /proc, which reports no free space.
     pub fn has_full_disk(&self) {
         let data_dir = PathBuf::from("/proc/sys");
         self.context.server.borrow_mut().as_mut().expect("it has one").data_dir = data_dir;
     }
 
-    /// Gives it programs that tell a version, a control file and refused settings, and start nothing.
+    /// Installs fake binaries that report a version, a control file and rejected settings, and
+    /// start nothing.
     pub fn install_programs(&self) {
         self.install("postgres", POSTGRES);
         self.install("pg_controldata", &control_data("shut down"));
     }
 
-    /// Puts this shell script in the place of a program of PostgreSQL's.
+    /// Installs a shell script in place of the PostgreSQL binary `name`.
     pub fn install(&self, name: &str, script: &str) {
         install(self.dir.path(), name, script);
         let programs = self.dir.path().join("bin");
         self.context.server.borrow_mut().as_mut().expect("it has one").bin_dir = programs;
     }
 
-    /// True when the next cycle was asked for since the last question.
+    /// Returns true if an HA loop iteration has been requested since the last call.
     pub async fn is_woken(&self) -> bool {
         let asked = self.context.wake.cycle.notified();
         tokio::time::timeout(Duration::ZERO, asked).await.is_ok()
     }
 }
 
-/// True when this is so within that time.
+/// Returns true if `condition` becomes true within `at_most`.
 pub async fn within(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
     let coming = async {
         while !is_so() {
@@ -263,7 +267,7 @@ fn first_view() -> View {
     view
 }
 
-/// Nothing listens at its address.
+/// Returns a server at an address where nothing listens.
 fn server(dir: &TempDir) -> Server {
     let state_dir = dir.path().join("postgresql");
     std::fs::create_dir(&state_dir).expect("mkdir");

@@ -1,4 +1,5 @@
-//! Consequences of a flow's transition on this node: callbacks, replies to operators, warnings.
+//! Handles the side effects of flow transitions on this node: callbacks, responses to operators,
+//! and warnings.
 use std::time::Instant;
 
 use jiff::Timestamp;
@@ -19,7 +20,8 @@ use surus_pure::node::requests;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::postgres::state::PgState;
 
-/// Carries out the consequences of a transition of this flow; its record is written.
+/// Handles the side effects of a transition of `flow`. The transition has already been written to
+/// the journal.
 pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
         return node_moved(context, from, to, cause);
@@ -42,7 +44,8 @@ pub fn moved(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &st
     if creation == Some(cluster_init::State::Initialised) {
         callbacks::created(context);
     }
-    // What is left of the attempt is cleared up in these; by the end of that its cause is no more the last one.
+    // These states clean up the failed attempt. Log its cause now, because the cleanup replaces it
+    // as the latest cause.
     if let Some(cluster_init::State::Quarantining | cluster_init::State::Stopping) = creation {
         let why = cause.split_once(": ").map_or(cause, |(_, why)| why);
         context.warn_once(&format!("the cluster could not be created: {why}"));
@@ -83,7 +86,8 @@ fn node_moved(context: &NodeContext, from: &str, to: &str, cause: &str) {
         callbacks::leads_standbys(context);
     }
     if to == State::ReleasingLease {
-        // From any other state the cause says nothing, and a failure of before is over.
+        // Coming from any other state, the cause is uninformative and any earlier failure is
+        // obsolete.
         let failing = [State::Promoting, State::Withdrawing, State::Recovering].map(Some);
         let why = if failing.contains(&from) { cause } else { "" };
         context.seen.borrow_mut().shown.failure = why.to_owned();
@@ -117,21 +121,22 @@ fn switchover_moved(context: &NodeContext, from: &str, to: &str) {
     }
 }
 
-/// Logs and shows why the flow `node` waits before it tries again.
+/// Logs and publishes why the `node` flow is waiting to retry.
 fn note_failure(context: &NodeContext, from: Option<State>, cause: &str) {
     let mut seen = context.seen.borrow_mut();
-    // Why the lease went back says more than that it did, and less than why it did not: the text of a failure.
+    // Prefer the reason for releasing the lease over the mere fact of the release. If the release
+    // itself failed, the cause contains its error text, which takes precedence.
     let went_back = from == Some(State::ReleasingLease) && !cause.contains(": ");
     let is_known = went_back && !seen.shown.failure.is_empty();
     let cause = if is_known { seen.shown.failure.clone() } else { cause.to_owned() };
-    // It is tried again every few seconds, and may fail so for hours.
+    // The flow retries every few seconds and may fail in the same way for hours.
     if seen.complaints.is_due(&cause, Instant::now()) {
         tracing::warn!(cause, "something needs a look");
     }
     seen.shown.failure = cause;
 }
 
-/// A scheduled switchover is not carried out: says so where operators look for it.
+/// Publishes a notice for operators that a scheduled switchover was dropped.
 fn tell_dropped(context: &NodeContext) {
     let view = context.view();
     let Some(request) = &view.cluster.failover else { return };
@@ -170,7 +175,7 @@ mod tests {
         }
     }
 
-    /// At the level WARNING it said only that something needs a look.
+    /// The cause must be visible at the WARNING level.
     #[actix::test]
     async fn the_log_says_why_no_cluster_was_created() {
         let node = MadeUp::new("");
@@ -192,7 +197,8 @@ mod tests {
         assert_eq!(node.context.seen.borrow().called.role, Some(Role::Primary));
     }
 
-    /// In the next pause the list said that it could not follow a member that it streams from.
+    /// Otherwise, in the next pause, the member list would claim that the standby cannot follow the
+    /// member that it streams from.
     #[actix::test]
     async fn a_standby_that_follows_waits_for_no_pause_to_end() {
         let node = MadeUp::new("");
@@ -204,7 +210,7 @@ mod tests {
         assert_eq!(told(), 0);
     }
 
-    /// The sentence of the node names it until then.
+    /// The node's status message includes the failure until then.
     #[actix::test]
     async fn a_failure_is_remembered_until_the_node_serves() {
         let node = MadeUp::new("");
@@ -220,7 +226,8 @@ mod tests {
         assert!(failure().is_empty() && node.context.wake.housekeeping.get());
     }
 
-    /// The list said `done run_release_flow`, and nothing of the disk; later it told of that for other reasons, too.
+    /// The member list must show the underlying failure, not `done run_release_flow`, and must not
+    /// repeat it for a later, unrelated release.
     #[actix::test]
     async fn a_lease_that_went_back_is_told_with_the_reason() {
         let node = MadeUp::new("");
@@ -272,7 +279,7 @@ mod tests {
         assert!(!told("inspecting") && told("blocked"));
     }
 
-    /// In the morning the old leader leads still, and the operator needs the reason.
+    /// The operator finds the old leader still in place the next morning and needs to know why.
     /// Spec: SD-10.
     #[actix::test]
     async fn a_scheduled_switchover_that_is_dropped_is_told() {
@@ -308,7 +315,7 @@ mod tests {
         assert!(remarks("clearing").contains("found no ready candidate (replay is paused)"));
     }
 
-    /// It would be done again after its end, and again.
+    /// Otherwise the reinitialize would repeat every time it finishes.
     #[actix::test]
     async fn an_order_to_copy_anew_ends_with_its_begin() {
         let node = MadeUp::new("");

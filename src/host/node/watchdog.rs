@@ -1,4 +1,4 @@
-//! The kernel's watchdog beside an armed guard: opened, opened again, and replaced by another one.
+//! Opens, reopens and replaces the kernel watchdog while the guard is armed.
 use crate::consensus::WatchdogOpened;
 use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::{Watchdog, stop_left_over};
@@ -6,11 +6,11 @@ use crate::node::NodeContext;
 use surus_pure::problem::Problem;
 use surus_pure::watchdog::{Mode, Step, step};
 
-/// Opens the kernel's watchdog, where the configuration asks for one and the lease can end: in a pause only that of a
-/// leader that is replaced can.
+/// Opens the kernel watchdog if it is configured and the lease can expire. During a pause, only the
+/// lease of a leader that is being replaced can expire.
 ///
 /// # Errors
-/// A device is required and cannot be used.
+/// Returns an error if a watchdog is required and the device is unusable.
 pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
     let config = context.config();
     let mode = Mode::of(&config.watchdog);
@@ -35,17 +35,19 @@ pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Opens the watchdog of a leader that has none: its daemon is new, and the device of the last one counts on
-/// until it is fed again. After a failure it is tried `again` with the housekeeping only.
+/// Opens the watchdog of a leader that has none. This happens after a daemon restart, when the
+/// previous run's device keeps counting down until it is fed again. After a failure, only
+/// housekeeping retries, by passing `again`.
 pub fn keep_watchdog(context: &NodeContext, again: bool) {
     let (lacks, rests, failed) = {
         let shared = lock(&context.guarding.deadline);
         let lacks = shared.watchdog.is_none() && shared.guard.is_some();
-        // The consensus closes it when a pause begins, and only then does the view show the pause.
+        // Consensus closes the watchdog when a pause starts, before the view shows the pause.
         (lacks, step(shared.deadline) == Step::Close, shared.watchdog_problem.is_some())
     };
     if lacks && rests {
-        // Where the pause began while no daemon ran, nothing has closed that of the last one.
+        // If the pause started while no daemon was running, the previous run's watchdog has not
+        // been closed.
         return stop_left_over(&context.config().watchdog);
     }
     if lacks
@@ -57,11 +59,11 @@ pub fn keep_watchdog(context: &NodeContext, again: bool) {
     }
 }
 
-/// Follows a change of the section `watchdog`: an open device is closed and, while the guard is
-/// armed, the one that is configured now is opened.
+/// Applies a change of the `watchdog` section. An open device is closed and, if the guard is armed,
+/// the newly configured device is opened.
 ///
 /// # Errors
-/// A device is required and cannot be used.
+/// Returns an error if a watchdog is required and the device is unusable.
 pub fn change_watchdog(context: &NodeContext) -> Result<(), Problem> {
     let (open, armed) = {
         let mut shared = lock(&context.guarding.deadline);
@@ -79,7 +81,7 @@ mod tests {
     use surus_pure::cluster::NEVER;
     use surus_pure::cluster::state::Pause;
 
-    /// No machine is to be reset while the cluster is paused.
+    /// No host may be reset while the cluster is paused.
     #[actix::test]
     async fn a_required_watchdog_is_missed_but_not_in_a_pause() {
         let opened = |mode: &str, is_paused: bool| {
@@ -95,7 +97,7 @@ mod tests {
         assert_eq!(opened("required", true), (true, false));
     }
 
-    /// It writes until its lease is over, and then another one leads.
+    /// The leader accepts writes until its lease expires, and then another member takes over.
     /// Spec: PA-40, WD-12.
     #[actix::test]
     async fn a_leader_that_is_replaced_in_a_pause_has_its_watchdog() {
@@ -112,7 +114,8 @@ mod tests {
         assert!(!opens(None) && opens(Some(3)));
     }
 
-    /// The one that had just been closed was opened again, and counted in the pause.
+    /// Otherwise the watchdog that was just closed would be reopened and count down during the
+    /// pause.
     #[actix::test]
     async fn a_watchdog_that_a_pause_closed_stays_closed() {
         let node = MadeUp::with_watchdog();
@@ -127,8 +130,8 @@ mod tests {
         assert!(!opens(NEVER) && opens(7));
     }
 
-    /// The pause had begun before the next daemon ran. It opened no device, and the one of the last daemon reset the
-    /// machine.
+    /// The pause started before the new daemon run. That run opens no device, so the previous run's
+    /// watchdog would reset the host.
     #[actix::test]
     async fn in_a_pause_the_watchdog_of_the_last_daemon_is_stopped() {
         let node = MadeUp::with_watchdog();
@@ -143,13 +146,13 @@ mod tests {
         assert_eq!(std::io::read_to_string(reader).expect("it reads"), "V");
     }
 
-    /// A device that is left without its last word resets a healthy machine.
+    /// A device that is closed without the magic close character resets a healthy host.
     #[actix::test]
     async fn another_watchdog_begins_when_the_first_has_stood_down() {
         let node = MadeUp::with_watchdog();
         let reader = node.read_watchdog();
         node.lease(1);
-        // It counts once the lease has it.
+        // The new ttl applies only once the lease has it.
         node.configure(&serde_json::json!({"ttl": 60}));
         lock(&node.context.guarding.deadline).guard = Some(GuardHandle::unread());
         change_watchdog(&node.context).expect("it is read");
@@ -159,7 +162,8 @@ mod tests {
         assert_eq!(said, "Ctimeout=25\nVCtimeout=25\n");
     }
 
-    /// The device of its last life counts on, and resets the machine unless it is fed again.
+    /// The device of the previous daemon run keeps counting down, and resets the host unless it is
+    /// fed again.
     #[actix::test]
     async fn a_leader_without_its_watchdog_opens_it() {
         let node = MadeUp::with_watchdog();

@@ -1,4 +1,4 @@
-//! Reload of the configuration file, and of every part that holds values from it.
+//! Reloads the configuration file and updates every component that holds values from it.
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use surus_pure::config::reload_diff::{Change, change};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::problem::Problem;
 
-/// Reads the file again and puts into force what can be; returns a sentence for each change that is
-/// not.
+/// Reloads the configuration file and applies every change that can be applied. Returns a message
+/// for each change that was not applied.
 ///
 /// # Errors
-/// The file has faults: all of them, and nothing has changed.
+/// Returns all validation errors of the file. Nothing is changed in that case.
 pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let _turn = context.asked.reloading.lock().await;
     let old = context.config();
@@ -49,7 +49,8 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     Ok(told)
 }
 
-/// Changes the parts that can refuse a new value; the old one then stays in force.
+/// Updates the components that can reject a new value. A rejected value leaves the old one in
+/// effect.
 fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, changed: &mut Change) {
     if changed.touches("log")
         && let Err(why) = log::change(&new.log)
@@ -57,7 +58,7 @@ fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, chang
         changed.refuse("log", &why);
         new.log = old.log.clone();
     }
-    // Also where only the files have changed.
+    // Do this even if only the certificate files have changed.
     if let Err(why) = context.rest.encrypt(new) {
         changed.refuse("restapi (TLS)", &why);
         new.restapi.tls = old.restapi.tls.clone();
@@ -76,7 +77,8 @@ fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, chang
     {
         changed.refuse("restapi.listen", &why);
         new.restapi.listen = old.restapi.listen.clone();
-        // Mostly it comes from the same key, and would send the others to a closed port.
+        // The connect address is usually derived from the listen address, and would direct other
+        // members to a closed port.
         if changed.touches("restapi.connect_address") {
             changed.refuse("restapi.connect_address", &why);
             new.restapi.connect_address = old.restapi.connect_address.clone();
@@ -84,9 +86,10 @@ fn follow_first(context: &Rc<NodeContext>, old: &Config, new: &mut Config, chang
     }
 }
 
-/// Changes the parts that hold copies of old values.
+/// Updates the components that hold copies of the old values.
 async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
-    // Also for a password that only the home of PostgreSQL's account has.
+    // Always do this, because the password may be stored only in the home directory of PostgreSQL's
+    // OS user.
     reconnect(context);
     note_addresses(context, old);
     let keys = ["raft.password", "raft.password_previous", "raft.token", "raft.token_file"];
@@ -113,7 +116,7 @@ async fn follow(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
     }
 }
 
-/// The rule by which peers are let in from now on. Its key takes a tenth of a second to derive.
+/// Returns the new rule for admitting peers. Deriving its key takes about 0.1 s.
 async fn new_access(context: &NodeContext) -> Result<Access, Problem> {
     let (config, is_inside) = (context.config(), !context.view().cluster.members.is_empty());
     blocking(move || Access::of(&config, is_inside)).await?
@@ -124,8 +127,8 @@ fn put(context: &NodeContext, config: Config) {
     *place = Arc::new(config);
 }
 
-/// Puts users, passwords and the password file into force from the next connection on. Address and
-/// port stay those at which the running server listens, until it is started anew.
+/// Applies the new users, passwords and password file to subsequent connections. The address and
+/// port remain those of the running server until it restarts.
 fn reconnect(context: &NodeContext) {
     let (Ok(server), Ok(own)) = (context.server(), context.postgresql()) else { return };
     let fresh = server.state_dir.parent().map(|state_dir| local_member::server_of(&own, state_dir));
@@ -141,8 +144,8 @@ fn reconnect(context: &NodeContext) {
     }
 }
 
-/// Notes that a running PostgreSQL is to listen at other addresses: until it is started there, others go on to reach it
-/// at the old one.
+/// Records that the listen addresses of a running PostgreSQL have changed. Other members keep using
+/// the old address until it restarts.
 fn note_addresses(context: &NodeContext, old: &Config) {
     let (Some(old), Ok(new)) = (&old.postgresql, context.postgresql()) else { return };
     let mut seen = context.seen.borrow_mut();

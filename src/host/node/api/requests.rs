@@ -1,4 +1,4 @@
-//! Answers to the requests of the REST interface.
+//! Handles requests from the REST API.
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -25,15 +25,16 @@ use surus_pure::patroni::admin::restart::STARTED;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for a cancelled task to end.
+/// Timeout for a cancelled task to finish.
 const CALL_OFF_MAX: Duration = Duration::from_secs(10);
 const CALL_OFF_LOOK: Duration = Duration::from_millis(10);
-/// Patroni's default of `pg_ctl_timeout`, which counts there where nothing else says how long a start may take.
+/// Patroni's default for `pg_ctl_timeout`. It applies if no other setting limits the duration of a
+/// start.
 const START_MAX: Duration = Duration::from_secs(60);
 const START_LOOK: Duration = Duration::from_millis(250);
 const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
 
-/// Answers requests until the REST interface is gone. Those that take long run beside the next ones.
+/// Handles requests until the REST API shuts down. Slow requests run concurrently with later ones.
 pub async fn keep_answering(context: Rc<NodeContext>, mut requests: mpsc::Receiver<Request>) {
     while let Some(request) = requests.recv().await {
         answer(&context, request).await;
@@ -64,7 +65,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
             reply.send(cancel_reinitialize(context)).ok();
         }
         Request::Reload { reply } => {
-            // Apart from the other requests: a change of the file may wait for PostgreSQL.
+            // Run in a separate task, because a reload may have to wait for PostgreSQL.
             let context = context.clone();
             actix::spawn(async move {
                 reply.send(reload::reload(&context).await).ok();
@@ -100,8 +101,9 @@ async fn vet(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
     remote_monitor::check_section(context, change).await
 }
 
-/// Stores a schedule where there is none, or removes the one that is there; false: nothing changed.
-/// It is about the server that runs now: another start does what it was to do.
+/// Stores a schedule if there is none, or removes the existing one if `schedule` is `None`. Returns
+/// false if nothing changed. The schedule is tied to the running server, because any other restart
+/// makes it redundant.
 fn schedule_restart(context: &Rc<NodeContext>, schedule: Option<Value>) -> bool {
     let mut place = context.asked.scheduled_restart.borrow_mut();
     context.wake.poll.notify_one();
@@ -133,13 +135,13 @@ fn propose(
     });
 }
 
-/// Limit for a change to be agreed on: an election alone may take five seconds.
+/// Returns the timeout for committing a change. An election alone can take five seconds.
 fn propose_max(context: &NodeContext) -> Duration {
     Duration::from_millis(propose_wait_ms(&context.dynamic()))
 }
 
-/// Proposes until there is an outcome. A receipt with an error says that nothing was proposed, or that it is lost: the
-/// arbiter is changing, and the next one follows soon.
+/// Proposes `command` until there is an outcome. A receipt with an error means that the command was
+/// not proposed or was lost, because the arbiter is changing; a new arbiter is elected shortly.
 async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome, Problem> {
     loop {
         let (sender, answer) = oneshot::channel();
@@ -153,7 +155,7 @@ async fn agree(consensus: &Addr<Consensus>, command: Command) -> Result<Outcome,
     }
 }
 
-/// The command, with empty names of a failover request taken for absent ones.
+/// Returns the command with the empty strings of a failover request replaced by `None`.
 fn tidied(command: Command) -> Command {
     let Command::SetFailover { request } = command else { return command };
     let some = |text: Option<String>| text.filter(|t| !t.is_empty());
@@ -188,8 +190,8 @@ fn restart(
     context.wake.cycle.notify_one();
 }
 
-/// The time for which the client of a restart waits while PostgreSQL starts: as long as it said, else `pg_ctl_timeout`
-/// where that is set, else `primary_start_timeout`.
+/// Returns how long the client of a restart waits for PostgreSQL to start: the client's timeout,
+/// otherwise `pg_ctl_timeout` if set, otherwise `primary_start_timeout`.
 fn patience(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
     let configured = context.settings().pg_ctl_timeout.map(Duration::from_secs);
     let usual = Duration::from_millis(context.dynamic().primary_start_timeout_ms);
@@ -197,8 +199,8 @@ fn patience(context: &NodeContext, timeout_ms: Option<u64>) -> Duration {
     timeout_ms.map(Duration::from_millis).or(configured).unwrap_or(usual)
 }
 
-/// Answers the restart that was ordered once PostgreSQL has been starting for so long: its start goes on, and the
-/// client need not wait for it.
+/// Responds to the restart request once PostgreSQL has been starting for `limit`. The start
+/// continues, but the client need not wait for it.
 async fn answer_slow_start(context: Rc<NodeContext>, limit: Duration) {
     let mut since = None;
     while context.asked.restart_reply.borrow().is_some() {
@@ -236,7 +238,8 @@ fn reinitialize(
     Ok(())
 }
 
-/// Waits until the build under way has ended: a forced reinitialize is answered after that.
+/// Waits until the running build has been cancelled. A forced reinitialize is acknowledged only
+/// after that.
 async fn until_called_off(context: &Rc<NodeContext>) {
     let under_way = || {
         let doing = context.seen.borrow().shown.doing;
@@ -251,7 +254,7 @@ async fn until_called_off(context: &Rc<NodeContext>) {
     tokio::time::timeout(CALL_OFF_MAX, ended).await.ok();
 }
 
-/// Cancels a reinitialize that is ordered or under way; false: there was none.
+/// Cancels a pending or running reinitialize. Returns false if there was none.
 fn cancel_reinitialize(context: &Rc<NodeContext>) -> Result<bool, Problem> {
     let asked = std::mem::take(&mut context.asked.requests.borrow_mut().reinitialize);
     let builds = context.flows.borrow().reinitializes();

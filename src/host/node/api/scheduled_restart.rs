@@ -1,4 +1,5 @@
-//! The scheduled restart of PostgreSQL, which outlives the daemon: it stands in a file.
+//! The scheduled restart of PostgreSQL. It is stored in a file so that it survives a daemon
+//! restart.
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -8,7 +9,8 @@ use surus_pure::problem::{Problem, ResultExt};
 
 const FILE: &str = "restart.json";
 
-/// As REST got it, its time under `schedule`, and the server that is meant.
+/// The request as the REST API received it, with its time under `schedule` and the server that it
+/// applies to.
 #[derive(Default)]
 pub struct ScheduledRestart {
     file: PathBuf,
@@ -16,7 +18,7 @@ pub struct ScheduledRestart {
 }
 
 impl ScheduledRestart {
-    /// The one that an earlier life left in this directory.
+    /// Loads the schedule that an earlier daemon run left in `state_dir`.
     pub fn load(state_dir: &Path) -> ScheduledRestart {
         let file = state_dir.join(FILE);
         let value = read(&file).unwrap_or_else(|problem| {
@@ -26,12 +28,13 @@ impl ScheduledRestart {
         ScheduledRestart { file, value }
     }
 
-    /// `None`: none is scheduled.
+    /// Returns the schedule, or `None` if no restart is scheduled.
     pub fn get(&self) -> Option<&Value> {
         self.value.as_ref()
     }
 
-    /// Stores one. Where its file cannot be written it is lost with this life of the daemon.
+    /// Stores a schedule. If the file cannot be written, the schedule is lost when the daemon
+    /// exits.
     pub fn set(&mut self, value: Value) {
         if let Err(error) = private_file::write_for_good(&self.file, &value.to_string()) {
             tracing::error!(%error, file = %self.file.display(), "a daemon that is started again \
@@ -40,8 +43,8 @@ impl ScheduledRestart {
         self.value = Some(value);
     }
 
-    /// Removes and returns the one that is there. Where its file stays, the next life finds a server
-    /// that was started since, and drops it.
+    /// Removes and returns the schedule. If the file cannot be removed, the next daemon run finds
+    /// that the server has restarted since and drops the schedule.
     pub fn take(&mut self) -> Option<Value> {
         let value = self.value.take()?;
         if let Err(error) = std::fs::remove_file(&self.file) {

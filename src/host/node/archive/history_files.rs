@@ -1,4 +1,4 @@
-//! After a promotion: the archive gets the histories of the timelines below the leader's own.
+//! Archives the history files of the timelines below the leader's timeline after a promotion.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -9,13 +9,13 @@ use crate::postgres::recovery::timelines::{Passage, name};
 use surus_pure::cluster::Millis;
 use surus_pure::problem::Problem;
 
-/// Number of refused offers after which the archive gets no more.
+/// Number of failed archiving attempts after which Surus gives up.
 const ATTEMPTS: u32 = 3;
-/// Pause between two offers.
+/// Interval between archiving attempts.
 const PAUSE_MS: Millis = 10_000;
 
-/// Offers the histories below a leader's timeline to its archive, with the housekeeping. Returns at
-/// once.
+/// Starts archiving the history files below the leader's timeline in the background. Called by
+/// housekeeping; returns immediately.
 pub fn keep_histories(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let leads = context.view().lease.held;
@@ -83,7 +83,7 @@ fn note(context: &NodeContext, of: &(u32, String), outcome: Result<Passage, Prob
     progress.rests = false;
 }
 
-/// The files that the operator has to put into the archive.
+/// Returns the names of the files that the operator must copy to the archive.
 fn names(timelines: &[u32]) -> String {
     timelines.iter().map(|timeline| name(*timeline)).collect::<Vec<_>>().join(" ")
 }
@@ -112,7 +112,7 @@ mod tests {
         assert!(!offers(2, false, clock::now() + 60_000), "the archive has just refused one");
     }
 
-    /// Else a restore to `latest` stops at the second promotion.
+    /// Otherwise a restore to `latest` stops at the second promotion.
     #[actix::test]
     async fn an_archive_that_was_left_alone_is_offered_the_next_promotion() {
         let node = MadeUp::new("");
@@ -126,7 +126,7 @@ mod tests {
         assert_eq!(node.context.seen.borrow().upkeep.histories, begun);
     }
 
-    /// A file that is called after the decimal number is of another timeline.
+    /// A file named with the decimal number would belong to a different timeline.
     #[test]
     fn missing_histories_are_named_as_postgresql_names_them() {
         assert_eq!(names(&[17, 16, 9]), "00000011.history 00000010.history 00000009.history");

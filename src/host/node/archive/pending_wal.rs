@@ -1,4 +1,5 @@
-//! WAL that a former primary has not archived: offered to the archive before its data is changed.
+//! Archives the WAL that a former primary has not archived yet, before its data directory is
+//! changed.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,43 +16,48 @@ use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for all files together; the rest is kept aside, so that no archive keeps a node out.
+/// Total timeout for archiving all files. The remainder is retained in a separate directory, so
+/// that a faulty archive cannot keep a node out of service.
 pub const HAND_OVER_MAX: Duration = Duration::from_secs(60);
-/// The same while nobody leads, and this copy may be the one that can: its start does not wait for an
-/// archive that hangs.
+/// The same timeout while there is no leader. This node may have the only data that can lead, so
+/// its start must not wait for a hanging archive.
 const HAND_OVER_ALONE_MAX: Duration = Duration::from_secs(3);
-/// Time for that and for the copies of what the archive does not take.
+/// Timeout without a leader for archiving and for copying the files that the archive does not
+/// accept.
 const KEEP_ALONE_MAX: Duration = Duration::from_secs(5);
-/// Time that one offer of kept files spends on refusals: the archive may have those, and others wait behind them.
+/// Time that one attempt to archive retained files may spend on rejected files. The archive may
+/// already have them, and other files are queued behind them.
 const REFUSED_MAX: Duration = Duration::from_secs(10);
-/// Pause between two offers of the WAL that was kept aside.
+/// Interval between attempts to archive retained WAL.
 const OFFER_PAUSE_MS: Millis = 10_000;
-/// Pause after a refusal of archive_library: while PostgreSQL tries a file in vain it archives no other WAL.
+/// Backoff after archive_library rejects a file. PostgreSQL archives no other WAL while it retries
+/// a failing file.
 const LIBRARY_PAUSE_MS: Millis = 600_000;
 
-/// Finished segments that this stopped server has not archived, as far as PostgreSQL's notes of them are missing.
+/// Returns the completed segments that this stopped server has not archived and that have no
+/// archive status file.
 ///
 /// # Errors
-/// That cannot be determined.
+/// Returns an error if this cannot be determined.
 pub async fn without_note(context: &NodeContext, server: &Server) -> Result<Vec<String>, Problem> {
     let looks = server.clone();
     let found = blocking(move || looks.segments_without_note()).await??;
     if found.is_empty() || server.hold_postmaster().await?.is_some() {
         return Ok(Vec::new());
     }
-    // Those of a standby are archived by its primary.
+    // A standby's segments are archived by its primary.
     let data = server.inspect().await?.data;
     let was_primary = matches!(data, DataDirectory::Present { was_primary: true, .. });
     let waits = was_primary && archive(context, server).await != Archiving::Off;
     Ok(if waits { found } else { Vec::new() })
 }
 
-/// Gives the WAL that waits for it to the archive, and keeps aside what the archive refuses. To be
-/// called before a stopped server is rewound, started as a standby, moved or removed. The archive has
-/// `at_most` this time.
+/// Archives the pending WAL and retains any file that the archive rejects. Call this before a
+/// stopped server is rewound, started as a standby, moved or removed. Archiving is limited to
+/// `at_most`.
 ///
 /// # Errors
-/// WAL that the archive does not have could not be kept either.
+/// Returns an error if WAL could be neither archived nor retained.
 pub async fn hand_over(
     context: &NodeContext,
     server: &Server,
@@ -60,11 +66,13 @@ pub async fn hand_over(
     hand_over_or_keep(context, server, at_most, Originals::Stay, || Ok(())).await
 }
 
-/// As [`hand_over`], for a cluster that is removed next. Offering WAL to the archive takes long: `may_go` is asked
-/// after that, before anything is moved out of the cluster.
+/// Like [`archive_pending`], for a data directory that is about to be removed. Archiving can take a
+/// long time, so `may_remove` is called afterwards, before any file is moved out of the data
+/// directory.
 ///
 /// # Errors
-/// WAL that the archive does not have could not be kept either, or the cluster may not go any more.
+/// Returns an error if WAL could be neither archived nor retained, or if the data directory may no
+/// longer be removed.
 pub async fn hand_over_all(
     context: &NodeContext,
     server: &Server,
@@ -73,8 +81,9 @@ pub async fn hand_over_all(
     hand_over_or_keep(context, server, HAND_OVER_MAX, Originals::Go, may_go).await
 }
 
-/// As [`hand_over`], while nobody leads: this copy may be the one that can, and archives by itself then.
-/// So an archive that is away, and a disk without room for copies, do not keep it from starting.
+/// Like [`archive_pending`], for use while there is no leader. This node may have the only data
+/// that can lead, and would then archive the WAL itself. An unavailable archive or a lack of space
+/// for copies therefore does not prevent the start.
 pub async fn hand_over_alone(context: &NodeContext, server: &Server) {
     let handed =
         tokio::time::timeout(KEEP_ALONE_MAX, hand_over(context, server, HAND_OVER_ALONE_MAX));
@@ -127,26 +136,28 @@ async fn hand_over_or_keep(
          again"
     );
     let offer_at = &mut context.seen.borrow_mut().upkeep.offer_at;
-    // An offer that runs sets the time of the next one at its end.
+    // A running attempt schedules the next one when it finishes.
     if *offer_at != Millis::MAX {
         *offer_at = clock::now() + OFFER_PAUSE_MS;
     }
     Ok(())
 }
 
-/// Only a running primary can call its library. Histories stay where they are: each leader archives those on its way.
+/// Only a running primary can call its archive library. History files are left in place, because
+/// each leader archives those of its ancestor timelines.
 fn left_to_library(waiting: Vec<String>) -> Handed {
     let left = waiting.into_iter().filter(|name| !name.ends_with(".history")).collect();
     let problem = String::from("archive_library takes it once this member leads");
     Handed { left, problem, ..Handed::default() }
 }
 
-/// The archiving as it is configured now for a primary, which wrote what waits; the files may still hold an older
-/// setting. One of ALTER SYSTEM wins over ours, as in PostgreSQL: ours may be a command that archives nothing.
+/// Returns the archiving configuration that currently applies to a primary, because a primary wrote
+/// the pending WAL. The files may still contain an older setting. As in PostgreSQL, a value from
+/// ALTER SYSTEM overrides Surus's, which may be a command that archives nothing.
 async fn archive(context: &NodeContext, server: &Server) -> Archiving {
     match configured_archive(context, server).await {
         Ok(archive) => archive,
-        // Not known: the WAL that waits is kept rather than lost.
+        // The configuration is unknown, so retain the pending WAL rather than lose it.
         Err(problem) => {
             tracing::warn!(%problem, "could not see how this server archives");
             Archiving::Command(String::from("false"))
@@ -177,7 +188,8 @@ fn is_on(mode: String) -> bool {
     ["on", "always", "true", "yes", "1"].contains(&mode.to_lowercase().as_str())
 }
 
-/// Offers the WAL that was kept aside to the archive, with the housekeeping. Returns at once.
+/// Starts an attempt to archive the retained WAL in the background. Called by housekeeping; returns
+/// immediately.
 pub fn keep_offering(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let now = clock::now();
@@ -236,7 +248,8 @@ async fn offer(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     }
 }
 
-/// True where PostgreSQL's own archiver works: that of a standby leaves all to the leader's.
+/// Returns true if the local PostgreSQL archiver is active. A standby leaves all archiving to the
+/// leader.
 fn leads(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     context.view().lease.held && seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery)

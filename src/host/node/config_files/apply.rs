@@ -1,4 +1,4 @@
-//! Changes of the configuration that reach a running server: its files are written anew, and it is reloaded.
+//! Applies configuration changes to a running server by rewriting its files and reloading it.
 use std::rc::Rc;
 
 use super::refused::name_refused_rule;
@@ -15,11 +15,12 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
 
-/// Puts the settings of a primary into force on a standby that is to be promoted, so that it takes
-/// no write with those of a replica. `None`: they do not depend on the role, and nothing was done.
+/// Applies the primary's settings to a standby that is about to be promoted, so that it accepts no
+/// write with replica settings. Returns `None` and does nothing if the settings do not depend on
+/// the role.
 ///
 /// # Errors
-/// The files could not be written, or PostgreSQL could not be reloaded.
+/// Returns an error if the files could not be written or PostgreSQL could not be reloaded.
 pub async fn apply_as_primary(
     context: &NodeContext,
     server: &Server,
@@ -33,13 +34,13 @@ pub async fn apply_as_primary(
     Ok(Some(files))
 }
 
-/// Writes the files anew and reloads PostgreSQL. Where it does not run, while the cluster is being
-/// created, and while the upstream is not known, it only renews passwords: the start or the operation
-/// that follows writes the files then. `on_reload` is called for an `ordered` reload, and where the
-/// files changed: not after a start, which has just written them.
+/// Rewrites the configuration files and reloads PostgreSQL. If PostgreSQL is not running, the
+/// cluster is being bootstrapped or the upstream is unknown, only the passwords are updated; the
+/// next start or operation writes the files. `on_reload` is called if the reload was `requested` or
+/// the files changed, and therefore not after a start, which has just written them.
 ///
 /// # Errors
-/// The files could not be written, or PostgreSQL could not be reloaded.
+/// Returns an error if the files could not be written or PostgreSQL could not be reloaded.
 pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Result<(), Problem> {
     let server = context.server()?;
     if let Err(problem) = renew_passwords(context, &server).await {
@@ -52,8 +53,8 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
         tracing::info!("the cluster is being created: its configuration is left alone until then");
         return Ok(());
     }
-    // Where the server refuses our login (its password was changed), the signal file shows the
-    // role.
+    // If the server rejects the login (the password was changed), take the role from the signal
+    // file.
     let told = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
     let in_recovery = match told {
         Some(in_recovery) => in_recovery,
@@ -70,7 +71,7 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
         context.seen.borrow_mut().settings.verdict.expire_refusals();
     }
     let files = files(context, &server, standby.as_ref()).await?;
-    // A running server can keep its present files until the check succeeds.
+    // A running server can keep its current files until the check succeeds.
     if let Some(problem) = context.seen.borrow().settings.verdict.failure() {
         return Err(problem!("could not check it with PostgreSQL: {problem}"));
     }
@@ -87,9 +88,10 @@ pub async fn apply_configuration(context: &Rc<NodeContext>, ordered: bool) -> Re
     Ok(())
 }
 
-/// The upstream that the files of a running standby are to name; the outer `None`: that is not known. The flow `node`
-/// has none either where it has not looked for it yet, as after a build: its files name the one that it streams from,
-/// and without that it would receive nothing any more.
+/// Returns the upstream to write into a running standby's files; the outer `None` means unknown.
+/// The `node` flow also reports no upstream before it has selected one, for example after a replica
+/// build. The files then still contain the upstream that the standby streams from, and removing it
+/// would stop replication.
 fn upstream_to_name(
     context: &NodeContext,
     server: &Server,
@@ -103,8 +105,8 @@ fn upstream_to_name(
     Ok(known.filter(|_| named.is_none_or(|upstream| upstream.is_empty())))
 }
 
-/// Puts the passwords that count now into the passfile's lines for earlier upstreams, too: an old
-/// password would stay there until this node follows them again.
+/// Writes the current passwords into the passfile entries of earlier upstreams too. Otherwise an
+/// old password would remain there until this node follows them again.
 async fn renew_passwords(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let (own, view, dynamic) = (context.postgresql()?, context.view(), context.dynamic());
     let members = view.cluster.members.values().filter_map(|member| member.host_port());
@@ -115,8 +117,8 @@ async fn renew_passwords(context: &NodeContext, server: &Server) -> Result<(), P
     server.renew_passfile(lines.collect()).await
 }
 
-/// Logs the settings of the dynamic configuration that do not count on this node. All others are in
-/// force by then, so a file that cannot be read is no failure.
+/// Logs the dynamic configuration settings that are overridden on this node. All other settings are
+/// already in effect, so an unreadable file is not an error.
 async fn name_overridden(context: &NodeContext, server: &Server) {
     let (Ok(auto_conf), Ok(own)) = (server.auto_conf().await, context.postgresql()) else { return };
     let found = overridden(&own, &context.dynamic(), &auto_conf).join(", ");

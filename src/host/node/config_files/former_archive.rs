@@ -1,4 +1,5 @@
-//! The archive of the site that this cluster followed until now: PostgreSQL needs it until a leader of ours writes.
+//! Keeps the WAL archive of the site that this cluster previously followed. PostgreSQL needs it
+//! until a leader of this cluster accepts writes.
 use super::control;
 use crate::node::NodeContext;
 use crate::postgres::Server;
@@ -8,9 +9,10 @@ use surus_pure::problem::Problem;
 
 pub(super) const RESTORE_COMMAND: &str = "restore_command";
 
-/// The restore_command of the site that this cluster followed until now, by the files written last: the
-/// configuration names it no more, and PostgreSQL needs it until a leader of ours writes. `None`: it
-/// followed none, or needs it no more.
+/// Returns the restore_command of the previously followed site, read from the most recently written
+/// files. The configuration no longer contains it, but PostgreSQL needs it until a leader of this
+/// cluster accepts writes. Returns `None` if no site was followed or the command is no longer
+/// needed.
 pub(super) fn left_archive(
     context: &NodeContext,
     server: &Server,
@@ -29,18 +31,18 @@ fn a_member_writes(context: &NodeContext) -> bool {
     context.reports(&context.view()).all().any(|facts| facts.is_writable())
 }
 
-/// True while recovery here may need WAL that only the archive of another site has.
+/// Returns true while local recovery may need WAL that exists only in another site's archive.
 ///
 /// # Errors
-/// It cannot be determined.
+/// Returns an error if this cannot be determined.
 pub async fn needs_left_archive(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
-    // No program is run in an ordinary promotion, which takes a tenth of a second.
+    // Avoid running an external command during an ordinary promotion, which takes only 0.1 s.
     let may_need = context.view().cluster.needs_left_archive(0, a_member_writes(context));
     Ok(may_need && left_archive(context, server, &control(server).await?)?.is_some())
 }
 
-/// True when the files still name the archive of another site, which a leader of ours has made
-/// needless.
+/// Returns true if the files still refer to another site's archive, which is no longer needed
+/// because a leader of this cluster accepts writes.
 pub fn left_archive_is_over(context: &NodeContext) -> bool {
     context.seen.borrow().settings.keeps_left_archive && a_member_writes(context)
 }

@@ -1,22 +1,23 @@
-//! Changed settings that PostgreSQL can read, and for which this machine lacks something: a library, the files of a
-//! certificate, memory. A running server goes on, and the next start of each node would fail.
+//! Checks changed settings that are valid but require something this host lacks: a library,
+//! certificate files or memory. A running server would continue, but the next start of every node
+//! would fail.
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
 
-/// Settings that name libraries, and what PostgreSQL does where one of them is missing.
+/// Parameters that list libraries, each with the effect of a missing library on PostgreSQL.
 const PRELOADED: [(&str, &str); 3] = [
     ("shared_preload_libraries", "would not start again"),
     ("session_preload_libraries", "would let no client in"),
     ("local_preload_libraries", "would let no client in"),
 ];
 
-/// Checks what `changed` parameters of the section `key` need here. Where the node's own file has another value, that
-/// counts.
+/// Checks that this host meets the requirements of the `changed` parameters in section `key`.
+/// Parameters that the node's local file overrides are skipped.
 ///
 /// # Errors
-/// The first parameter that needs what is not there.
+/// Returns an error for the first parameter with an unmet requirement.
 pub(super) async fn check_needs(
     context: &NodeContext,
     server: &Server,
@@ -25,7 +26,7 @@ pub(super) async fn check_needs(
 ) -> Result<(), Problem> {
     let own = context.postgresql()?.settings;
     changed.retain(|name, _| own.parameter(name).is_none());
-    // Then they are looked for elsewhere.
+    // If the search path changes too, the libraries are loaded from a different location.
     let moves = changed.keys().any(|name| name.eq_ignore_ascii_case("dynamic_library_path"));
     for (name, effect) in PRELOADED {
         let named = changed.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));

@@ -77,7 +77,7 @@ async fn first_new_refusal(
             let verdict = check(&after, scope).await?;
             if verdict.refusals().next().is_some() {
                 let earlier = check(&before, scope).await?;
-                // One invalid rule keeps a whole new pg_hba.conf from taking effect.
+                // A single invalid rule prevents the entire new pg_hba.conf from taking effect.
                 let keeps_hba = hba_rules(&before).eq(hba_rules(&after));
                 let is_old =
                     |it: &Entry| earlier.refuses(it) && (it.kind != Kind::Hba || keeps_hba);

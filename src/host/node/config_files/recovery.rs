@@ -1,4 +1,4 @@
-//! PostgreSQL's configuration files for the recovery of a restored cluster.
+//! Renders PostgreSQL's configuration files for the recovery of a restored cluster.
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
@@ -8,8 +8,9 @@ use surus_pure::postgres::guc::settings::{conf_settings, raised_arguments};
 use surus_pure::postgres::hba::trusting;
 use surus_pure::problem::Problem;
 
-/// Recovery settings of this method's restore. A target that its program has set counts as one that is to be kept; a
-/// backup without the signal file has at most that of an earlier restore.
+/// Returns the recovery settings for a restore made by `method`. A recovery target set by the
+/// method's command is kept. In a backup without the signal file, a target can only be left over
+/// from an earlier restore.
 pub fn restored(server: &Server, method: &CustomMethod) -> Result<Restored, Problem> {
     let at = |name: &str| server.data_dir.join(name);
     let auto = server.files().read(&at("postgresql.auto.conf"))?.unwrap_or_default();
@@ -20,7 +21,8 @@ pub fn restored(server: &Server, method: &CustomMethod) -> Result<Restored, Prob
     Ok(recovery::restored(&method, &auto))
 }
 
-/// Removes the program's settings that the method's section has, too: postgresql.auto.conf would win.
+/// Removes from postgresql.auto.conf the settings that the method's section also sets, because that
+/// file would take precedence.
 fn prefer_section(server: &Server, how: &Restored) -> Result<(), Problem> {
     let (files, path) = (server.files(), server.data_dir.join("postgresql.auto.conf"));
     let Some(auto) = files.read(&path)? else { return Ok(()) };
@@ -28,8 +30,8 @@ fn prefer_section(server: &Server, how: &Restored) -> Result<(), Problem> {
     files.write_if_changed(&path, &recovery::without(&auto, is_named)).map(drop)
 }
 
-/// Configuration files for recovery: the usual ones, the method's recovery settings below them, and
-/// on the command line the settings that must win.
+/// Renders the configuration files for recovery: the usual files with the method's recovery
+/// settings appended. Settings that must take precedence go on the command line.
 pub async fn recovery_files(
     context: &NodeContext,
     server: &Server,
@@ -50,7 +52,7 @@ pub async fn recovery_files(
     files.arguments.extend(raised_arguments(&files.arguments, &control.settings));
     files.arguments.extend(how.arguments);
     files.arguments.push(format!("--hba_file={}", server.write_trusting_hba(hba).await?));
-    // A collector would keep from us why a recovery failed.
+    // The logging collector would hide the reason for a failed recovery from Surus.
     files.arguments.extend(["--logging_collector=off", "--log_destination=stderr"].map(Into::into));
     files.keep_auto_conf = how.keeps_auto_conf;
     files.signal = if how.keeps_signals {

@@ -1,4 +1,4 @@
-//! Keeps stored settings and rules that PostgreSQL refuses out of its files, so that the node stays
+//! Omits stored settings and rules that PostgreSQL rejects from its files, so that the node stays
 //! in service.
 use crate::log::redact;
 use crate::node::NodeContext;
@@ -11,13 +11,14 @@ use surus_pure::postgres::hba::{file_text, is_ours};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
-/// The first rule that the running server cannot read. One that it can read has a type, also where it never fits.
+/// Queries the first rule that the running server cannot parse. A parsed rule has a type even if it
+/// can never match.
 const REFUSED_RULE: &str = "SELECT 'line ' || line_number || ': ' || coalesce(error, 'it is refused') \
     FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL ORDER BY line_number LIMIT 1";
 
-/// Checks the entries that are about to be written, logs the refused ones, and records the result
-/// for `doctor`. If the check fails, only the entries that are known to be invalid are refused: a
-/// start or a promotion must not depend on the check.
+/// Checks the entries that are about to be written, logs the rejected ones, and records the result
+/// for `doctor`. If the check fails, only the entries that are known to be invalid are rejected,
+/// because a start or a promotion must not depend on the check.
 pub(super) async fn check(context: &NodeContext, server: &Server, subject: Subject<'_>) -> Verdict {
     let mut previous = context.seen.borrow().settings.verdict.clone();
     if !context.seen.borrow().server.postmaster_alive {
@@ -32,7 +33,7 @@ pub(super) async fn check(context: &NodeContext, server: &Server, subject: Subje
     verdict
 }
 
-/// Describes a refused entry and the consequence for the files.
+/// Describes a rejected entry and its effect on the files.
 pub(in crate::node) fn omission(refusal: &Refusal) -> String {
     let (key, explanation) = (refusal.entry.key(), refusal.explanation());
     match refusal.entry.kind {
@@ -45,7 +46,7 @@ pub(in crate::node) fn omission(refusal: &Refusal) -> String {
     }
 }
 
-/// Removes the refused settings of the given kinds from `settings`.
+/// Removes the rejected settings of the given kinds from `settings`.
 pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: &[Kind]) {
     for Refusal { entry, .. } in verdict.refusals().filter(|it| kinds.contains(&it.entry.kind)) {
         if settings.get(&entry.name) == Some(&entry.text) {
@@ -54,9 +55,10 @@ pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: 
     }
 }
 
-/// Returns the text of pg_hba.conf, or `None` to keep the present file. A refused rule cannot be
-/// skipped, because the rules below it might admit a client that it was meant to reject. So the
-/// rules that Surus wrote last stay, and if there are none, only the rules above it are written.
+/// Returns the text of pg_hba.conf, or `None` to keep the current file. A rejected rule cannot be
+/// skipped, because the rules below it might admit a client that it was meant to deny. The rules
+/// that Surus last wrote are therefore kept; if there are none, only the rules above it are
+/// written.
 pub(super) fn hba_text(server: &Server, entries: &[Entry], verdict: &Verdict) -> Option<String> {
     let rules: Vec<&Entry> = entries.iter().filter(|entry| entry.kind == Kind::Hba).collect();
     let above = rules.iter().take_while(|rule| !verdict.refuses(rule));
@@ -70,8 +72,8 @@ pub(super) fn hba_text(server: &Server, entries: &[Entry], verdict: &Verdict) ->
     (!keeps_file).then(|| file_text(&above))
 }
 
-/// Returns the text of pg_ident.conf, or `None` to keep the present file. Its rules only grant
-/// access, so a refused rule can be skipped.
+/// Returns the text of pg_ident.conf, or `None` to keep the current file. Its rules only grant
+/// access, so a rejected rule can be skipped.
 pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String> {
     let mut rules = entries.iter().filter(|entry| entry.kind == Kind::Ident).peekable();
     rules.peek()?;
@@ -79,8 +81,9 @@ pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String>
     Some(file_text(&accepted.map(|rule| rule.text.clone()).collect::<Vec<_>>()))
 }
 
-/// Names a rule that only the running server knows to be bad, as it was built without a method, or does not find the
-/// RADIUS server: it goes on with the rules of before, and its next start fails.
+/// Warns about a rule that only the running server can detect as invalid, for example because it
+/// was built without the authentication method or cannot resolve the RADIUS server. The server
+/// keeps its previous rules, but its next start fails.
 pub(super) async fn name_refused_rule(context: &NodeContext, server: &Server) {
     match refused_rule(server).await {
         Ok(Some(refused)) => {
@@ -102,11 +105,11 @@ async fn refused_rule(server: &Server) -> Result<Option<String>, Problem> {
     session.value(REFUSED_RULE).await
 }
 
-/// Raises, with a warning, limits that are too low for what lies in the data directory: each node has a slot for every
-/// other member, and none of them would start again.
+/// Raises limits that are too low for the contents of the data directory, and logs a warning. Every
+/// node has a slot for each other member, so otherwise no node could restart.
 ///
 /// # Errors
-/// What lies there cannot be read.
+/// Returns an error if the data directory cannot be read.
 pub(super) async fn raise_to_data(
     context: &NodeContext,
     server: &Server,
@@ -140,7 +143,7 @@ mod tests {
         hba_text(&server, entries, &check(&node.context, &server, subject).await)
     }
 
-    /// A rule behind it may admit a client that it was to refuse.
+    /// A later rule might admit a client that the invalid rule was meant to reject.
     #[actix::test]
     async fn rules_behind_one_that_cannot_be_read_do_not_count() {
         let node = MadeUp::new("");
@@ -158,7 +161,7 @@ mod tests {
         assert_eq!(written(&node, &lines).await, None, "what cannot be read is not replaced");
     }
 
-    /// Its next start failed, and nothing had told of it.
+    /// Otherwise the next start would fail without any prior warning.
     #[actix::test]
     async fn a_rule_that_only_the_server_refuses_is_named() {
         let node = MadeUp::new("");
@@ -172,7 +175,7 @@ mod tests {
         assert!(node.context.seen.borrow().warned.contains("(line 3: no gss)"));
     }
 
-    /// No answer was taken for a good one.
+    /// A failed query must not be treated as a successful check.
     #[actix::test]
     async fn rules_that_cannot_be_looked_at_are_told() {
         let node = MadeUp::new("");
@@ -182,7 +185,7 @@ mod tests {
         assert!(warned.starts_with("cannot see whether PostgreSQL can read its"), "{warned}");
     }
 
-    /// PostgreSQL refuses all the rules then, and does not start again.
+    /// If a referenced file is missing, PostgreSQL rejects all rules and cannot restart.
     #[actix::test]
     async fn a_rule_counts_once_the_file_that_it_names_is_there() {
         let node = MadeUp::new("");

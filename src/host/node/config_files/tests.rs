@@ -16,7 +16,8 @@ fn a_replica_looks_for_its_upstream_as_often_as_the_operator_says() {
     assert_eq!((interval(None), interval(Some("5s"))), ("500ms".into(), "5s".into()));
 }
 
-/// The log counts on commits that waited for our names, also in the next life of the daemon.
+/// The replicated state relies on commits having waited for the standbys that Surus listed, even
+/// after a daemon restart.
 #[actix::test]
 async fn names_are_the_operators_until_the_log_counts_on_ours() {
     let node = MadeUp::new("");
@@ -41,7 +42,8 @@ async fn names_are_the_operators_until_the_log_counts_on_ours() {
     assert_eq!(synchronous_standby_names(&node.context, &server), ours);
 }
 
-/// PostgreSQL takes the last value that it reads, and the operator's file is included below ours.
+/// PostgreSQL uses the last value that it reads, and the operator's file is included after Surus's
+/// default.
 #[test]
 fn the_operators_awaited_slots_win() {
     let base = "include 'postgresql.base.conf'\n";
@@ -71,7 +73,8 @@ async fn rules_of_the_bootstrap_section_are_for_the_usual_file() {
     assert!(lines(&settings).is_empty());
 }
 
-/// They would replace newer ones, and commits pass that the log counts on. Promise P2.
+/// Otherwise stale files would replace newer ones, and commits would skip a wait that the
+/// replicated state relies on (P2).
 #[actix::test]
 async fn files_are_as_old_as_what_they_were_made_from() {
     let node = MadeUp::new("");
@@ -82,7 +85,8 @@ async fn files_are_as_old_as_what_they_were_made_from() {
     assert!(files.expect("files").number < later);
 }
 
-/// Commits would wait for no standby, while the log counts on those that the file names. Promise P2.
+/// Otherwise commits would wait for no standby while the replicated state relies on the standbys
+/// listed in the file (P2).
 #[actix::test]
 async fn names_that_cannot_be_read_are_not_taken_for_none() {
     let node = MadeUp::new("");

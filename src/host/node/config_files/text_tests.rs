@@ -1,4 +1,5 @@
-//! The texts that a node writes for its PostgreSQL, by role, upstream and data.
+//! Tests the configuration files that a node renders for each role, upstream and data directory
+//! state.
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
@@ -21,19 +22,19 @@ fn node(more: &str) -> MadeUp {
     node
 }
 
-/// Installs a `postgres` that prints its version when asked, and otherwise runs `script`.
+/// Installs a fake `postgres` that prints its version for `--version` and otherwise runs `script`.
 fn install_postgres(node: &MadeUp, script: &str) {
     node.install("postgres", &format!("test $1 = --version && echo 16.1 && exit\n{script}"));
 }
 
-/// The settings of a primary (`None`), or of a standby with this upstream.
+/// Returns postgresql.conf for a primary (`None`) or for a standby with the given upstream.
 async fn conf(node: &MadeUp, standby: Option<Option<Source>>) -> String {
     let server = node.context.server().expect("it has one");
     let files = files(&node.context, &server, standby.as_ref()).await.expect("files");
     files.postgresql_conf.expect("a text")
 }
 
-/// Whatever is written during a promotion is in force at the first write.
+/// Files written during a promotion are in effect when the server accepts its first write.
 #[actix::test]
 async fn a_promotion_begins_with_the_settings_of_a_primary() {
     let node = node("  parameters: {work_mem: 1MB}\n  parameters_primary: {work_mem: 9MB}\n");
@@ -53,7 +54,7 @@ async fn a_promotion_begins_with_the_settings_of_a_primary() {
     assert_eq!(work_mem(Some(None)).await.as_deref(), Some("9MB"));
 }
 
-/// A server that runs reads no other file.
+/// A running server reads only the file that it was started with.
 /// Spec: PR-8.
 #[actix::test]
 async fn postgresql_conf_has_the_name_that_the_operator_gives_it() {
@@ -70,7 +71,7 @@ async fn postgresql_conf_has_the_name_that_the_operator_gives_it() {
     assert!(!at("postgresql.conf").exists());
 }
 
-/// The operator gives the server that feeds a whole site settings of its own. Rule PR-5.
+/// The operator can give separate settings to the server that feeds an entire site. Rule PR-5.
 #[actix::test]
 async fn a_standby_leader_has_its_own_settings() {
     let more = "  parameters: {work_mem: 1MB}\n  parameters_standby_leader: {work_mem: 9MB}\n";
@@ -83,7 +84,7 @@ async fn a_standby_leader_has_its_own_settings() {
     assert_eq!(work_mem().await.as_deref(), Some("1MB"), "it follows n2");
 }
 
-/// PostgreSQL would run on with nothing of the operator's file. Rule PR-6.
+/// Otherwise PostgreSQL would run without any setting from the operator's file. Rule PR-6.
 #[actix::test]
 async fn a_file_of_the_operators_is_included() {
     let node = node("  custom_conf: /etc/ours.conf\n");
@@ -98,7 +99,7 @@ async fn settings_that_no_role_changes_are_left_alone_by_a_promotion() {
     assert!(apply_as_primary(&node.context, &server).await.is_ok_and(|files| files.is_none()));
 }
 
-/// Else PostgreSQL would not start with them.
+/// Otherwise PostgreSQL would not start with these settings.
 #[actix::test]
 async fn the_data_and_the_binary_have_a_say_in_the_settings() {
     let node = node("  parameters: {log_line_prefix: bad, work_mem: 1MB}\n");
@@ -119,7 +120,8 @@ async fn the_data_and_the_binary_have_a_say_in_the_settings() {
     assert!(unknown.is_err(), "there is a control file, and nobody knows what it says");
 }
 
-/// Clients wait until they are in force, and to run the binary takes as long as half a switchover.
+/// Clients wait until the names take effect, and running the binary takes as long as half a
+/// switchover.
 #[actix::test]
 async fn names_of_synchronous_standbys_are_written_without_a_trial() {
     let node = node("");
@@ -127,7 +129,7 @@ async fn names_of_synchronous_standbys_are_written_without_a_trial() {
     assert_eq!(setting_in(&conf(&node, None).await, SETTING).as_deref(), Some("bad"));
 }
 
-/// Else commits wait for others than the log counts on. Promise P2.
+/// Otherwise commits would not wait for the standbys that the replicated state relies on (P2).
 #[actix::test]
 async fn names_of_ours_win_over_those_of_alter_system() {
     let node = node("");
@@ -138,7 +140,8 @@ async fn names_of_ours_win_over_those_of_alter_system() {
     assert!(win().await);
 }
 
-/// Its own slot would be among them once it leads, and its consumers wait for ever.
+/// After promotion the standby's own slot would be in the list, and its consumers would wait
+/// forever.
 #[actix::test]
 async fn a_standby_names_no_slots_that_consumers_wait_for() {
     let node = node("");
@@ -150,7 +153,7 @@ async fn a_standby_names_no_slots_that_consumers_wait_for() {
     assert_eq!(named(Some(None)).await, None);
 }
 
-/// A user who was taken out of a map would still be let in.
+/// Otherwise a user who was removed from a map could still log in.
 #[actix::test]
 async fn rules_and_maps_are_those_of_the_configuration() {
     let node = node("  pg_hba: [local all all peer map=ours]\n  pg_ident: [ours joe boss]\n");
@@ -199,7 +202,7 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
     assert!(!server.conf_file().exists());
 }
 
-/// It was taken, and then every node went on with the rules of before.
+/// Otherwise the change would be accepted, but every node would keep its previous rules.
 #[actix::test]
 async fn a_rule_that_only_another_version_reads_is_refused() {
     let node = node("");
@@ -216,7 +219,7 @@ async fn a_rule_that_only_another_version_reads_is_refused() {
     assert_eq!(check(old).await, Ok(()), "it was there before");
 }
 
-/// The next restart was an outage of every node. Source: patroni/patroni#190.
+/// Otherwise the next restart would cause an outage on every node. Source: patroni/patroni#190.
 #[actix::test]
 async fn a_library_that_is_not_installed_is_refused() {
     let node = node("");
@@ -238,7 +241,8 @@ async fn a_library_that_is_not_installed_is_refused() {
     assert_eq!(check("timescaledb").await, Ok(()), "it may lie there");
 }
 
-/// No client was let in from that second on, and load balancers went on to send them.
+/// Otherwise every new connection would fail immediately, while load balancers continued to route
+/// clients to the node.
 #[actix::test]
 async fn a_library_that_each_session_would_miss_is_refused() {
     let node = node("");
@@ -263,7 +267,8 @@ async fn a_library_that_each_session_would_miss_is_refused() {
     assert_eq!(check_settings(&node.context, &both).await, Ok(()), "it may lie there");
 }
 
-/// The running servers went on, and the next restart of each was an outage. Source: zalando/postgres-operator#2852.
+/// Otherwise running servers would continue, and the next restart of each would cause an outage.
+/// Source: zalando/postgres-operator#2852.
 #[actix::test]
 async fn what_the_next_start_would_not_find_is_refused() {
     let node = node("  parameters: {ssl_ca_file: ''}\n");
@@ -305,7 +310,8 @@ async fn what_the_next_start_would_not_find_is_refused() {
     assert!(refused.says("less memory than that"), "{refused}");
 }
 
-/// The running servers took it, and the next restart of each was an outage; in a node's own file the same.
+/// Otherwise running servers would accept the value, and the next restart of each would cause an
+/// outage. The same applies to a value in a node's local file.
 #[actix::test]
 async fn what_only_a_start_finds_wrong_is_refused_or_left_out() {
     let node = node("  parameters: {max_wal_size: 16MB, work_mem: 1MB}\n");
@@ -351,7 +357,8 @@ async fn wal_is_fit_for_decoding_where_a_logical_slot_is_wanted() {
     assert_eq!(level().await.as_deref(), Some("logical"));
 }
 
-/// Each node has a slot for every other member: with fewer allowed none of them started again. Rule PR-2.
+/// Every node has a slot for each other member, so with a lower limit no node could restart. Rule
+/// PR-2.
 #[actix::test]
 async fn limits_are_not_below_what_lies_in_the_data() {
     let node = node("");
@@ -375,7 +382,7 @@ async fn limits_are_not_below_what_lies_in_the_data() {
     assert!(warned.contains("max_prepared_transactions: 1 is used in place of 0"), "{warned}");
 }
 
-/// While another server keeps the slot on the remote, one of its own holds the WAL.
+/// While another server occupies the slot on the remote, a temporary slot retains the WAL.
 #[actix::test]
 async fn a_standby_leader_follows_as_its_section_says() {
     let node = node("");
@@ -404,7 +411,7 @@ async fn a_standby_leader_follows_as_its_section_says() {
     assert_eq!(of(None, temporary).await, None);
 }
 
-/// The first change of the upstream gave it back, and replay hung again.
+/// Otherwise the next change of upstream would restore the command, and replay would hang again.
 #[actix::test]
 async fn a_restore_command_that_hung_stays_out_of_the_files() {
     let node = node("  recovery_conf: {restore_command: fetch}\n");
@@ -414,7 +421,8 @@ async fn a_restore_command_that_hung_stays_out_of_the_files() {
     assert_eq!(restores().await.as_deref(), Some(""));
 }
 
-/// Until a leader of ours writes, PostgreSQL may need WAL that only that archive has.
+/// Until a leader of this cluster accepts writes, PostgreSQL may need WAL that exists only in that
+/// archive.
 #[actix::test]
 async fn the_archive_of_another_site_stays_in_the_files_for_as_long() {
     let node = node("");
@@ -439,7 +447,7 @@ async fn the_archive_of_another_site_stays_in_the_files_for_as_long() {
     assert_eq!(needs("fetch").await, (Ok(false), Some("tool".into())), "that of a copy's tool");
 }
 
-/// A former upstream may be the next one, and an old password is to be left in no file.
+/// A former upstream may become the upstream again, and no file may retain an old password.
 #[actix::test]
 async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
@@ -453,7 +461,7 @@ async fn a_reload_renews_the_passwords_for_earlier_upstreams() {
     assert_eq!(passwords, format!("10.0.0.2:5432:*:rep:new\n{foreign}"));
 }
 
-/// With a rule that only the server refuses its next start fails.
+/// A rule that only the running server rejects makes the next start fail.
 #[actix::test]
 async fn a_reload_asks_whether_the_rules_can_be_read() {
     let node = node("");
@@ -464,7 +472,8 @@ async fn a_reload_asks_whether_the_rules_can_be_read() {
     assert!(warned.starts_with("cannot see whether PostgreSQL can read its"), "{warned}");
 }
 
-/// PostgreSQL would go on without the restore_command, and a restored cluster end before its target.
+/// Otherwise PostgreSQL would lose its restore_command, and recovery of a restored cluster would
+/// end before its target.
 #[actix::test]
 async fn a_reload_leaves_the_files_of_a_cluster_that_is_created() {
     let node = node("");
@@ -481,7 +490,8 @@ async fn a_reload_leaves_the_files_of_a_cluster_that_is_created() {
     assert_eq!(restores(State::Leading).await, None, "it is created");
 }
 
-/// It would stream no more: the files of a primary name no upstream, and its password may be another one.
+/// Otherwise streaming would stop: a primary's files contain no upstream, and the replication
+/// password may be different.
 #[actix::test]
 async fn a_reload_leaves_a_standby_at_its_upstream() {
     let more = "  callbacks: {on_reload: 'sleep 0'}\n  authentication:\n    \
@@ -507,7 +517,8 @@ async fn a_reload_leaves_a_standby_at_its_upstream() {
     assert!(passwords.contains("10.0.0.2:5432:*:rep:other"), "{passwords}");
 }
 
-/// A daemon that began again right after a copy was made cut it off from its leader, and a switchover to it failed.
+/// Otherwise a daemon that restarts right after a replica build would disconnect the standby from
+/// its leader, and a switchover to it would fail.
 #[actix::test]
 async fn a_standby_streams_on_while_its_daemon_looks_for_a_leader() {
     let node = node("  parameters: {work_mem: 1MB}\n");

@@ -1,4 +1,5 @@
-//! Facts about the host for `doctor`: disks, memory, certificate, archive, and how systemd runs the daemon.
+//! Collects host facts for `doctor`: disks, memory, certificates, the archive, and the daemon's
+//! systemd service.
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -21,11 +22,11 @@ use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::{HostFacts, Postmaster, Service};
 use surus_pure::flow::replica_build::BASEBACKUP;
 
-/// Limit for PostgreSQL, and for systemd, to answer.
+/// Timeout for a response from PostgreSQL or systemd.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// Looks at the host. It waits for the disks, however long they take: the caller has a limit of its
-/// own, and may not ask again before the answer, as each look holds a thread.
+/// Collects the host facts. Waits for the disks without a timeout. The caller must apply a timeout
+/// and must not call again before this call returns, because each call occupies a thread.
 pub async fn look(context: &NodeContext) -> HostFacts {
     let (config, server) = (context.config(), context.server().ok());
     let is_running = context.seen.borrow().server.postmaster_alive;
@@ -38,9 +39,9 @@ pub async fn look(context: &NodeContext) -> HostFacts {
         server::ask(context, running),
         server::trust_rules(running)
     );
-    // No client may have connected since it was replaced.
+    // Reload the certificate, because no client may have connected since it was replaced.
     context.rest.renew_certificate().await;
-    // The one that the node makes for itself is renewed by itself.
+    // A certificate that the node generates itself is renewed automatically.
     let rest_end = context.rest.certificate_ends_at().filter(|_| config.restapi.tls.is_some());
     let raft_end = context.view().raft.certificate_ends_at;
     let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
@@ -82,7 +83,8 @@ pub async fn look(context: &NodeContext) -> HostFacts {
     }
 }
 
-/// `basebackup` needs no backup that could be lost.
+/// Returns the replica methods that have not been used recently. `basebackup` is excluded because
+/// it does not depend on a backup that could be lost.
 fn untried_methods(context: &NodeContext) -> Vec<String> {
     let Ok(own) = context.postgresql() else { return Vec::new() };
     let methods = own.methods(context.dynamic().standby_cluster.as_ref());
@@ -97,7 +99,7 @@ fn starts_at_boot(server: &Server) -> Option<String> {
     Some(file.display().to_string())
 }
 
-/// The addresses at which a running PostgreSQL is to be reached and does not listen.
+/// Returns the configured addresses on which a running PostgreSQL is not listening.
 async fn not_listening_at(own: Option<Postgresql>) -> Vec<String> {
     let Some(own) = own else { return Vec::new() };
     let reached = &own.connect_address;
@@ -115,8 +117,9 @@ async fn not_listening_at(own: Option<Postgresql>) -> Vec<String> {
     found
 }
 
-/// True where nothing listens. Silence proves nothing: others may come by another way. An address that `moves`
-/// between hosts counts while it is here: PostgreSQL takes up none that comes after its start.
+/// Returns true if the connection is refused. A lack of response proves nothing, because other
+/// hosts may use a different route. An address that `moves` between hosts is checked only while it
+/// is assigned to this host; PostgreSQL does not bind addresses that appear after its start.
 async fn is_refused((host, port): (&str, u16), moves: bool) -> bool {
     if moves && UdpSocket::bind((host, 0)).await.is_err() {
         return false;
@@ -125,7 +128,8 @@ async fn is_refused((host, port): (&str, u16), moves: bool) -> bool {
     tried.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-/// The keys whose files hold another certificate than the one in service, known by its end.
+/// Returns the keys whose files contain a different certificate than the one in use. Certificates
+/// are compared by expiry time.
 fn waiting_certificates(
     config: &Config,
     rest_end: Option<i64>,
@@ -141,7 +145,8 @@ fn waiting_certificates(
     waiting.collect()
 }
 
-/// The last second at which the certificates in this file count. Of a chain the one counts that ends first.
+/// Returns the last second at which the certificates in `file` are valid. For a chain, the earliest
+/// expiry applies.
 fn end_of(key: &str, file: &Path) -> Option<i64> {
     let chain = certificates(key, &file.to_string_lossy()).ok()?;
     chain.iter().filter_map(ends_at).min()
@@ -158,8 +163,8 @@ async fn postmaster(running: Option<&Server>) -> Option<Postmaster> {
     Some(Postmaster { pid, oom_score_adj: score.trim().parse().ok()? })
 }
 
-/// The service by its settings in force, which only systemd knows. It is asked where the kernel names one, so never
-/// in a container.
+/// Queries systemd for the effective settings of the daemon's service. This is done only if the
+/// cgroup names a service, and therefore never in a container.
 async fn service() -> Option<Service> {
     let cgroup = fs::read_to_string("/proc/self/cgroup").ok()?;
     let name = service_in(&cgroup)?;
@@ -173,15 +178,16 @@ async fn service() -> Option<Service> {
     service_of(name, &String::from_utf8_lossy(&answer.stdout), std::process::id())
 }
 
-/// The innermost unit in the text of /proc/PID/cgroup, if it is a service.
+/// Returns the innermost unit in the contents of /proc/PID/cgroup, if it is a service.
 fn service_in(cgroup: &str) -> Option<&str> {
     let is_systemds = |line: &&str| line.starts_with("0::/") || line.contains(":name=systemd:/");
     let mut names = cgroup.lines().filter(is_systemds).filter_map(|line| line.rsplit('/').next());
     names.find(|name| name.ends_with(".service"))
 }
 
-/// The service by what `systemctl show` printed; `None` unless the process `pid` is its main one: a daemon that a
-/// person started in a session of another service has none.
+/// Parses the output of `systemctl show`. Returns `None` unless `pid` is the service's main
+/// process, because a daemon that was started manually in a session of another service does not
+/// belong to that service.
 fn service_of(name: &str, shown: &str, pid: u32) -> Option<Service> {
     let value = |key: &str| {
         let mut lines = shown.lines().filter_map(|line| line.split_once('='));
@@ -224,7 +230,7 @@ mod tests {
         assert!(look(&node.context).await.guard.lacks_resume_timer);
     }
 
-    /// An address that moves between hosts is there after a failover, and PostgreSQL does not listen on it.
+    /// A floating address arrives after a failover, and PostgreSQL does not listen on it.
     #[actix::test]
     async fn an_own_address_without_a_listener_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -240,7 +246,8 @@ mod tests {
         assert!(not_listening_at(None).await.is_empty());
     }
 
-    /// Puts a certificate that lasts for so many days into these files, and returns its text.
+    /// Writes a certificate that is valid for `days` days to the files of `tls`, and returns its
+    /// contents.
     fn certify(tls: &ServerTls, days: &str) -> Vec<u8> {
         let made = std::process::Command::new("openssl")
             .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days])
@@ -262,7 +269,7 @@ mod tests {
     fn the_end_of_a_certificate_is_known() {
         let at = tempfile::tempdir().expect("a folder");
         let tls = files_in(at.path());
-        // The one that has signed it ends first.
+        // The issuer's certificate expires first.
         let chain = [certify(&tls, "9"), certify(&tls, "3")].concat();
         fs::write(&tls.certfile, chain).expect("written");
         let end = end_of("restapi.certfile", &tls.certfile).expect("it is read");
@@ -270,7 +277,7 @@ mod tests {
         assert!((3 * 86_400 - 600..=3 * 86_400).contains(&left_s), "{left_s}");
     }
 
-    /// A new file that cannot be used hid that clients were still shown the old certificate.
+    /// An unusable new file must not hide that clients are still served the old certificate.
     #[actix::test]
     async fn the_certificate_in_service_counts_and_one_that_waits_is_told() {
         let node = MadeUp::new("");

@@ -1,9 +1,9 @@
-//! The memory of this host for `doctor`, as the kernel tells of it.
+//! Reads this host's memory state from the kernel, for `doctor`.
 use std::fs;
 
 use surus_pure::doctor::Memory;
 
-/// Looks at it; `guard` is the process id of the node's guard, if it has one.
+/// Returns the memory state. `guard` is the PID of the node's guard, if it has one.
 pub fn look(guard: Option<u32>) -> Memory {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let status = guard.map(|pid| read(&format!("/proc/{pid}/status"))).unwrap_or_default();
@@ -14,7 +14,7 @@ pub fn look(guard: Option<u32>) -> Memory {
     }
 }
 
-/// By the text of /proc/PID/status.
+/// Returns true if the contents of /proc/PID/status show no locked memory.
 fn locks_nothing(status: &str) -> bool {
     status.lines().any(|line| {
         let locked = line.strip_prefix("VmLck:");
@@ -22,7 +22,8 @@ fn locks_nothing(status: &str) -> bool {
     })
 }
 
-/// By the text of /proc/pressure/memory, which kernels may lack: the time in which no process went on.
+/// Returns the percentage of time in which all processes were stalled on memory, from the contents
+/// of /proc/pressure/memory. Some kernels lack that file.
 fn waits_percent(pressure: &str) -> Option<u64> {
     let line = pressure.lines().find_map(|line| line.strip_prefix("full "))?;
     let average = line.split_whitespace().find_map(|word| word.strip_prefix("avg300="))?;
@@ -45,7 +46,7 @@ mod tests {
         let node = MadeUp::new("");
         let is_unlocked = async || host::look(&node.context).await.memory.guard_is_unlocked;
         assert!(!is_unlocked().await, "there is none");
-        // This process stands for it.
+        // The test process stands in for the guard.
         let guard = Rc::new(Guard::unread(1, clock::now() + 60_000));
         *node.context.guarding.process.borrow_mut() = Some(guard);
         assert!(is_unlocked().await);

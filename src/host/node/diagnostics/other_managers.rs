@@ -1,14 +1,16 @@
-//! Other programs of this host that start PostgreSQL or decide about it: they know nothing of the leader's lease.
+//! Detects other software on this host that starts or manages PostgreSQL without regard to the
+//! leader lease.
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
 use surus_pure::postgres::guc::recovery::setting_in;
 
-/// Programs that promote, restart or copy a PostgreSQL by themselves.
+/// Programs that promote, restart or clone a PostgreSQL server automatically.
 const MANAGERS: [&str; 5] = ["pacemakerd", "patroni", "pg_autoctl", "repmgrd", "stolon-keeper"];
 
-/// The managers that run here, each once. This program may have been started under the name of one.
+/// Returns the distinct managers that are running on this host. Surus's own executable is excluded,
+/// because it may have been started under a manager's name.
 pub fn running() -> Vec<&'static str> {
     let own = fs::read_link("/proc/self/exe").ok();
     let is_other = |process: &PathBuf| {
@@ -25,7 +27,8 @@ pub fn running() -> Vec<&'static str> {
     found
 }
 
-/// The manager whose command line this is, as /proc has it: a zero ends each word. Patroni is a script of Python's.
+/// Returns the manager that a NUL-separated command line from /proc belongs to. Patroni runs as a
+/// Python script.
 fn manager_in(cmdline: &str) -> Option<&'static str> {
     let mut words = cmdline.split('\0').map(|word| word.rsplit('/').next().unwrap_or_default());
     let first = words.next()?;
@@ -36,8 +39,8 @@ fn manager_in(cmdline: &str) -> Option<&'static str> {
     MANAGERS.into_iter().find(|manager| *manager == name)
 }
 
-/// The file in Debian's directory `etc` by which PostgreSQL is started on this data directory when the host boots;
-/// `None`: it is not.
+/// Returns the file in Debian's configuration directory `etc` that starts PostgreSQL on `data_dir`
+/// at boot, or `None` if there is none.
 pub fn start_conf(etc: &Path, data_dir: &Path, files: Files<'_>) -> Option<PathBuf> {
     let entries = |dir: &Path| files.entries(dir).unwrap_or_default();
     let versions = entries(etc);
@@ -48,14 +51,15 @@ pub fn start_conf(etc: &Path, data_dir: &Path, files: Files<'_>) -> Option<PathB
 }
 
 fn is_of(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
-    // The second one is what Surus found there, where that is its config_dir.
+    // If this is Surus's config_dir, postgresql.base.conf holds the original file.
     ["postgresql.conf", "postgresql.base.conf"].iter().any(|name| {
         let text = files.read(&cluster.join(name)).ok().flatten().unwrap_or_default();
         setting_in(&text, "data_directory").is_some_and(|dir| Path::new(&dir) == data_dir)
     })
 }
 
-/// By the first word that is no comment; Debian takes a missing file for `auto`.
+/// Returns true if the first word outside comments is `auto`. Debian treats a missing file as
+/// `auto`.
 fn is_automatic(text: Option<&str>) -> bool {
     let lines = text.unwrap_or_default().lines();
     let mut words = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
@@ -75,8 +79,8 @@ mod tests {
         assert_eq!((of(&["python3"]), of(&[""])), (None, None), "the kernel's have no words");
     }
 
-    /// After a boot PostgreSQL ran before Surus did, as a primary beside the leader. Source: patroni/patroni#1881,
-    /// hapostgres/pg_auto_failover#904.
+    /// Otherwise PostgreSQL would start before Surus after a boot, as a second primary. Source:
+    /// patroni/patroni#1881, hapostgres/pg_auto_failover#904.
     #[test]
     fn debians_start_is_found_by_the_data_directory() {
         let etc = tempfile::tempdir().expect("a directory");

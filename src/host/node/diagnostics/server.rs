@@ -1,4 +1,4 @@
-//! Facts for `doctor` that the running PostgreSQL and its files have.
+//! Collects facts for `doctor` from the running PostgreSQL and its files.
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -8,38 +8,41 @@ use crate::postgres::Server;
 use surus_pure::config::overridden;
 use surus_pure::postgres::version::{Feature, Version};
 
-/// Limit for PostgreSQL to answer.
+/// Timeout for a response from PostgreSQL.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// A standby leaves archiving to its leader, and keeps the figures of the time when it led itself.
+/// Queries the WAL file that last failed to archive. A standby is skipped unless it archives
+/// itself, because it keeps the statistics from its time as leader.
 const REFUSED_WAL: &str = "SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver
     WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
     AND (pg_catalog.current_setting('archive_mode') = 'always'
         OR pg_catalog.current_setting('archive_mode') = 'on' AND NOT pg_catalog.pg_is_in_recovery())";
 
-/// The databases that were made with another version of their collation than this host has.
+/// Queries the databases that were created with a different collation version than this host has.
 const OTHER_COLLATIONS: &str = "SELECT pg_catalog.string_agg(datname, ', ' ORDER BY datname)
     FROM pg_catalog.pg_database WHERE datallowconn
     AND datcollversion <> pg_catalog.pg_database_collation_actual_version(oid)";
 
-/// Lists the rules that admit clients without authentication, including those of included files.
+/// Lists the rules that admit clients without authentication, including rules in included files.
 const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' ', type,
         pg_catalog.array_to_string(database, ','), pg_catalog.array_to_string(user_name, ','),
         address, '(line ' || line_number || ')'), '; ')
     FROM pg_catalog.pg_hba_file_rules WHERE auth_method = 'trust'";
 
-/// The answers; without any while PostgreSQL does not run.
+/// The query results; empty while PostgreSQL is not running.
 #[derive(Default)]
 pub struct ServerFacts {
-    /// Name of the WAL file that the archive refused last; `None`: it has taken one since.
+    /// Name of the WAL file that last failed to archive; `None` if archiving has succeeded since.
     pub refused_wal: Option<String>,
-    /// The databases that were made with another version of their collation; `None`: there is none.
+    /// The databases that were created with a different collation version; `None` if there are
+    /// none.
     pub other_collations: Option<String>,
-    /// Parameters of the dynamic configuration that do not count here, each with the place of the value that does.
+    /// Parameters of the dynamic configuration that are overridden on this node, each with the
+    /// location of the effective value.
     pub overridden: Vec<String>,
 }
 
-/// Asks a server that runs.
+/// Queries the server if it is running.
 pub async fn ask(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
     let Some(server) = running else { return ServerFacts::default() };
     let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);

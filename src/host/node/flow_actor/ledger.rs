@@ -1,4 +1,4 @@
-//! The journal as the actors of the flows use it: a flow that cannot read or write its records ends the daemon.
+//! Journal access for the flow actors. The daemon exits if a flow cannot read or write its records.
 use std::io;
 
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::os::clock;
 use surus_pure::machine::any::{AnyJournal, JournalEntry};
 use surus_pure::view::Recorded;
 
-/// The journal of all flows, and the entries written for the present input.
+/// The journal of all flows, and the entries written for the current input.
 pub(super) struct Ledger<'a> {
     pub(super) context: &'a NodeContext,
     pub(super) written: Vec<(JournalEntry, Recorded)>,
@@ -27,8 +27,8 @@ impl AnyJournal for Ledger<'_> {
     }
 }
 
-/// The last record of this flow; `None`: it has none. A journal that cannot be read ends the
-/// daemon: taken for an empty one, it would have the flow's work done twice.
+/// Returns the last record of `flow`, or `None` if it has none. The daemon exits if the journal
+/// cannot be read, because treating it as empty would repeat the flow's work.
 pub(super) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
     match context.journal.borrow().last(flow) {
         Ok(last) => last.map(|(_, value)| value),
@@ -40,8 +40,8 @@ pub(super) fn refused(error: &io::Error) -> ! {
     fence("the journal could not be written", error)
 }
 
-/// Ends the process after a record was written and before its orders are begun, for tests of debug
-/// builds: `SURUS_CRASH_AT=flow:state`.
+/// Aborts the process after a record has been written and before its commands are executed. Enabled
+/// in debug builds for tests, with `SURUS_CRASH_AT=flow:state`.
 fn crash_if_asked(flow: &str, state: &str) {
     if cfg!(debug_assertions)
         && std::env::var("SURUS_CRASH_AT").is_ok_and(|at| at == format!("{flow}:{state}"))

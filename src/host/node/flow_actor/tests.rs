@@ -11,7 +11,7 @@ use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
 use surus_pure::operation::StartAs;
 
-/// Begins an operation that does not end by itself, or leaves its state.
+/// Starts an operation that never finishes (true), or leaves its state (false).
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Works(bool);
@@ -26,7 +26,7 @@ impl Handler<Works> for FlowActor {
     }
 }
 
-/// Else it would go on beside the operation of the next state, on the same data.
+/// Otherwise the operation would run concurrently with the next state's operation on the same data.
 #[actix::test]
 async fn an_operation_ends_when_its_state_is_left() {
     let node = MadeUp::new("");
@@ -44,7 +44,7 @@ async fn an_operation_ends_when_its_state_is_left() {
     assert!(within(Duration::from_secs(30), || users() <= idle).await, "it goes on");
 }
 
-/// The limit is for the restart that an operator ordered, and for no later one.
+/// The timeout applies only to the restart that the operator requested, not to later restarts.
 #[actix::test]
 async fn the_limit_of_a_restart_is_taken_by_that_restart() {
     let node = MadeUp::new("");
@@ -58,7 +58,8 @@ async fn the_limit_of_a_restart_is_taken_by_that_restart() {
     assert_eq!((limit(restart()), limit(restart())), (Some(9), None));
 }
 
-/// A leader that crashed would lose its lease while it comes back, or the stop of a planned exchange its time.
+/// Otherwise a crashed leader would lose its lease while it recovers, or the shutdown for a
+/// switchover would get too little time.
 #[actix::test]
 async fn a_flow_has_the_limits_of_the_configuration() {
     let node = MadeUp::new("");
@@ -69,7 +70,7 @@ async fn a_flow_has_the_limits_of_the_configuration() {
     assert_eq!((local.primary_start_timeout_ms, local.fast_stop_ms), (70_000, FAST_STOP_MS_MAX));
 }
 
-/// By its record a flow goes on in the next life of the daemon.
+/// The next daemon run resumes the flow from this record.
 #[actix::test]
 async fn a_flow_that_begins_is_in_the_journal_and_shown() {
     let node = MadeUp::new("");
@@ -86,7 +87,8 @@ async fn a_flow_that_begins_is_in_the_journal_and_shown() {
 
 const ROLE: &str = "SURUS_TEST_JOURNAL";
 
-/// Not a test by itself: the daemon whose record is nested deeper than JSON is read, or whose journal takes no more.
+/// Helper process, not a test. Acts as a daemon whose journal record exceeds the JSON nesting
+/// limit, or whose journal rejects writes.
 #[actix::test]
 async fn daemon() {
     let node = MadeUp::new("");
@@ -107,7 +109,7 @@ async fn daemon() {
     }
 }
 
-/// The exit code of the daemon that does this.
+/// Runs the helper daemon in `role` and returns its exit code.
 fn end(role: &str) -> Option<i32> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
@@ -117,26 +119,26 @@ fn end(role: &str) -> Option<i32> {
     daemon.status().expect("it runs").code()
 }
 
-/// Taken for an empty one, it would have the flow's work done twice.
+/// Treating the journal as empty would repeat the flow's work.
 #[test]
 fn a_journal_that_cannot_be_read_ends_the_daemon() {
     assert_eq!(end("reads"), Some(3));
 }
 
-/// What it does next would be unknown to the daemon after it.
+/// Otherwise the next daemon run would not know what this one did afterwards.
 #[test]
 fn a_journal_that_cannot_be_written_ends_the_daemon() {
     assert_eq!(end("writes"), Some(3));
 }
 
-/// The node's flow, which has begun no work.
+/// Returns an actor for the `node` flow that has not started any operation.
 fn idle(node: &MadeUp) -> FlowActor {
     let mut actor = FlowActor::node(node.context.clone(), Box::new(|_| ()));
     actor.first.clear();
     actor
 }
 
-/// Asks whether a flow runs another one.
+/// Queries whether a flow is running a child flow.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct HasChild;
@@ -148,7 +150,8 @@ impl Handler<HasChild> for FlowActor {
     }
 }
 
-/// Its successor would be sent no situation, and go on when its state is left.
+/// Otherwise the successor would receive no situations and would keep running after its state is
+/// left.
 #[actix::test]
 async fn the_late_end_of_a_child_leaves_its_successor() {
     let [own, other] = [(); 2].map(|()| MadeUp::new(""));
@@ -165,7 +168,7 @@ async fn ends(flow: &Addr<FlowActor>) -> bool {
     within(Duration::from_secs(30), || !flow.connected()).await
 }
 
-/// The creation of a standby cluster runs a build, which would go on with its copy.
+/// Bootstrapping a standby cluster runs a replica build, which would otherwise continue copying.
 #[actix::test]
 async fn the_child_of_a_child_ends_with_it() {
     let [own, other, last] = [(); 3].map(|()| MadeUp::new(""));
@@ -177,7 +180,7 @@ async fn the_child_of_a_child_ends_with_it() {
     assert!(ends(&grandchild).await);
 }
 
-/// Else it would go on beside the flow of the next state, on the same data.
+/// Otherwise the child would run concurrently with the next state's flow on the same data.
 #[actix::test]
 async fn a_child_ends_when_the_state_that_ran_it_is_left() {
     let [own, other] = [(); 2].map(|()| MadeUp::new(""));
@@ -189,7 +192,7 @@ async fn a_child_ends_when_the_state_that_ran_it_is_left() {
     assert!(other.context.local.borrow().machines.is_empty(), "it is not shown any more");
 }
 
-/// The flow of this node, which a daemon has left in this state.
+/// Returns the `node` flow resumed in `state`, as if an earlier daemon run had left it there.
 fn left_in(state: State, node: &MadeUp) -> FlowActor {
     drop(idle(node));
     let mut record = last_record(&node.context, flows::NODE).expect("it has begun");
@@ -200,7 +203,7 @@ fn left_in(state: State, node: &MadeUp) -> FlowActor {
     actor
 }
 
-/// The flow of the one node; its child is that of the other one, which a daemon has left in this state.
+/// Starts the first node's flow, with the second node's flow resumed in `state` as its child.
 fn with_child_in(state: State, [own, other]: &[MadeUp; 2]) -> Addr<FlowActor> {
     let mut actor = idle(own);
     actor.child = Some(left_in(state, other).start());
@@ -212,23 +215,24 @@ async fn leaves(state: State, node: &MadeUp) -> bool {
     within(Duration::from_secs(30), || seen.borrow().node_state != Some(state)).await
 }
 
-/// A build would wait for the source of then, and a restart go on although another member could lead.
+/// Otherwise a build would wait for an outdated source, and a restart would continue although
+/// another member could lead.
 #[actix::test]
 async fn a_child_is_told_of_each_situation() {
     let nodes = [(); 2].map(|()| MadeUp::new(""));
-    // No postmaster runs there: the first situation ends this state.
+    // No postmaster is running on that node, so the first situation leaves this state.
     let actor = with_child_in(State::Following, &nodes);
     let changed = SituationChanged(Arc::new(situation(&nodes[0].context)));
     actor.send(changed).await.expect("it runs");
     assert!(leaves(State::Following, &nodes[1]).await);
 }
 
-/// It would wait for a server that is gone.
+/// Otherwise the child would wait for a server that has exited.
 #[actix::test]
 async fn a_child_is_told_of_the_end_of_postgresql() {
     let nodes = [(); 2].map(|()| MadeUp::new(""));
     let actor = with_child_in(State::Following, &nodes);
-    // Its begin asks for a cycle as well.
+    // Starting the child also requests an HA loop iteration.
     while !nodes[1].is_woken().await {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

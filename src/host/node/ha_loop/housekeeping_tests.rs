@@ -1,5 +1,5 @@
-//! The parts of a cycle and of its housekeeping, each by what it leaves: one that is not begun any more fails nothing
-//! else.
+//! Checks each step of the HA loop and of housekeeping by its effect, because no other test fails
+//! if a step is no longer run.
 use actix::AsyncContext;
 
 use super::*;
@@ -13,7 +13,8 @@ use surus_pure::cluster::slots::Orphans;
 use surus_pure::flow::node::State;
 use surus_pure::postgres::state::Role;
 
-/// A primary whose standby n2 streams by a slot, and which has one that no member claims.
+/// Sets up a primary whose standby n2 streams through a slot, and which has another slot that
+/// belongs to no member.
 fn leads(node: &MadeUp) {
     node.lease(1);
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
@@ -33,7 +34,7 @@ fn leads(node: &MadeUp) {
     node.hear(Facts { raft_id: 2, has_postgres: true, ..Facts::default() });
 }
 
-/// Nothing else shows for days that a part is left out.
+/// An omitted step would otherwise go unnoticed for days.
 #[actix::test]
 async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
     let node = MadeUp::new("");
@@ -57,7 +58,8 @@ async fn the_housekeeping_of_a_leader_leaves_nothing_out() {
     assert!(conf.contains("synchronized_standby_slots = 'n2'"), "{conf}");
 }
 
-/// The disk was full when it was started. The next life of the daemon would not find it, and PostgreSQL would be ended.
+/// The disk was full when the guard was started. The next daemon run would not find the guard, and
+/// PostgreSQL would be terminated.
 #[actix::test]
 async fn the_housekeeping_tries_again_to_note_a_guard() {
     let node = MadeUp::new("");
@@ -82,10 +84,11 @@ async fn the_housekeeping_tries_again_to_open_a_watchdog() {
     assert!(is_open());
 }
 
-/// Half the time between two housekeepings of the test below.
+/// Half the housekeeping interval of the test below.
 const SOON: Duration = Duration::from_secs(60);
 
-/// The one of its last life counts on, and would reset the machine before the next housekeeping.
+/// The watchdog of the previous daemon run is still counting down, and would reset the host before
+/// the next housekeeping pass.
 #[actix::test]
 async fn a_new_leader_opens_its_watchdog_with_the_next_cycle() {
     let node = MadeUp::with_watchdog();
@@ -123,7 +126,8 @@ async fn the_housekeeping_of_a_standby_leaves_nothing_out() {
     assert_eq!(std::fs::metadata(log).expect("it is there").len(), 0);
 }
 
-/// One that holds the leader's address would keep it, or never take it.
+/// Otherwise a callback that manages the leader's address would never release it, or never acquire
+/// it.
 #[actix::test]
 async fn each_cycle_sees_whether_scripts_know_the_role() {
     let node = MadeUp::new("");
@@ -139,7 +143,7 @@ async fn each_cycle_sees_whether_scripts_know_the_role() {
     assert!(knows(Role::Primary).await, "it was here before the daemon");
     seen.borrow_mut().server = Default::default();
     node.lease(2);
-    // Another test sees whether a change in the middle of the housekeeping brings the next cycle.
+    // A separate test checks that a change during housekeeping triggers the next iteration.
     node.context.wake.cycle.notify_one();
     assert!(knows(Role::Demoted).await, "another one leads");
 }

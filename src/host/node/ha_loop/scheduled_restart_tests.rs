@@ -1,4 +1,4 @@
-//! Scheduled restarts, as a cycle carries them out.
+//! Tests how the HA loop executes scheduled restarts.
 use serde_json::json;
 
 use super::*;
@@ -6,7 +6,8 @@ use crate::node::testing::MadeUp;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::state::Pause;
 
-/// An operator who has paused, or restarted PostgreSQL since, does not expect it any more.
+/// An operator who has paused the cluster or restarted PostgreSQL in the meantime no longer expects
+/// the restart.
 /// Spec: SD-10.
 #[actix::test]
 async fn a_scheduled_restart_is_for_the_server_of_then() {

@@ -15,7 +15,7 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{Heard, PeerView};
 
-/// True when the housekeeping runs within this time.
+/// Returns true if housekeeping runs within `ms` milliseconds.
 async fn is_kept(node: &MadeUp, ms: u64) -> bool {
     node.context.wake.cycle.notify_one();
     let seen = &node.context.seen;
@@ -23,14 +23,14 @@ async fn is_kept(node: &MadeUp, ms: u64) -> bool {
     within(Duration::from_millis(ms), || !seen.borrow().shown.sentence.is_empty()).await
 }
 
-/// Else slots and configuration would be seen to never, or without a pause.
+/// Otherwise slots and configuration would be maintained either never or in a busy loop.
 #[actix::test]
 async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
     let node = MadeUp::new("");
     node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = 120_000);
     let flow = actix::Context::<FlowActor>::new().address();
     let cycles = actix::spawn(run_cycles(node.context.clone(), flow));
-    // Without a reason it would run after two minutes.
+    // Without a trigger, housekeeping would run only after two minutes.
     assert!(is_kept(&node, 60_000).await, "at once");
     assert!(!is_kept(&node, 100).await, "only a cycle");
     node.context.wake.housekeeping.set(true);
@@ -43,7 +43,7 @@ async fn the_housekeeping_runs_once_in_loop_wait_and_when_it_is_due() {
     tokio::time::timeout(Duration::from_secs(30), cycles).await.expect("it ends").expect("well");
 }
 
-/// Another leader, or a pause, would be known ten seconds later.
+/// Otherwise a new leader or a pause would be noticed ten seconds late.
 #[actix::test]
 async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
     let node = MadeUp::new("");
@@ -63,7 +63,7 @@ async fn a_view_that_comes_during_the_housekeeping_is_not_missed() {
     assert!(within(Duration::from_secs(60), is_known).await, "it waits for the next housekeeping");
 }
 
-/// The newest reserved timeline of the situations that it was sent.
+/// Records the reserved timeline of the most recent situation that it received.
 struct Flow(Rc<std::cell::Cell<u32>>);
 
 impl actix::Actor for Flow {
@@ -77,7 +77,7 @@ impl actix::Handler<SituationChanged> for Flow {
     }
 }
 
-/// With twenty slots a promotion began a tenth of a second late, and on a slow disk seconds.
+/// Otherwise a promotion would start 0.1 s late with twenty slots, and seconds late on a slow disk.
 #[actix::test]
 async fn a_grant_does_not_wait_for_the_housekeeping() {
     let node = MadeUp::new("");
@@ -112,7 +112,7 @@ async fn a_configuration_waits_until_the_cluster_is_created() {
     assert_eq!(applied(State::Leading).await, (Some(3), false), "it is in force");
 }
 
-/// The next housekeeping tries it again.
+/// The next housekeeping pass retries.
 #[actix::test]
 async fn a_configuration_that_could_not_be_applied_still_waits() {
     let node = MadeUp::new("");
@@ -147,7 +147,7 @@ async fn a_primary_beside_the_leader_is_told_once() {
     assert!(new_second_primaries(&node.context).is_some(), "in the next pause it is news again");
 }
 
-/// Else the open one would be closed under a leader at every change of the configuration.
+/// Otherwise every configuration change would close a leader's open watchdog.
 #[actix::test]
 async fn a_watchdog_is_opened_anew_at_the_end_of_a_pause_alone() {
     let node = MadeUp::new("");
@@ -192,7 +192,7 @@ async fn the_next_cycle_comes_with_whatever_is_first() {
     assert_eq!(wakes(60_000, None), 1, "a scheduled restart");
 }
 
-/// Without it a standby would never count as one that holds everything.
+/// Without this value, a standby would never be considered to have all commits.
 #[actix::test]
 async fn a_cycle_knows_since_when_commits_wait() {
     let node = MadeUp::new("");
@@ -218,7 +218,7 @@ async fn each_version_of_the_configuration_is_put_into_force_once() {
     assert!(node.context.wake.housekeeping.get());
 }
 
-/// Else every process that may write to the log could run programs here.
+/// Otherwise any process that can write to the Raft log could run commands on this host.
 #[actix::test]
 async fn a_node_that_refuses_commands_takes_none_from_the_log() {
     for (word, taken) in [("accept", true), ("refuse", false)] {
@@ -230,7 +230,8 @@ async fn a_node_that_refuses_commands_takes_none_from_the_log() {
     }
 }
 
-/// One that keeps the data must not find it removed, nor wait for a leader where it needs none.
+/// A keep_data method must not find its data removed, and a no_leader method must not wait for a
+/// leader.
 #[actix::test]
 async fn a_build_knows_what_its_methods_need() {
     let tools = "  create_replica_methods: [delta, archive]\n  \
@@ -240,7 +241,7 @@ async fn a_build_knows_what_its_methods_need() {
     assert_eq!(found, [("delta", true, false), ("archive", false, true)]);
 }
 
-/// Where the remote is an archive, there is no server that `basebackup` could copy.
+/// If the remote is an archive, there is no server for `basebackup` to copy.
 #[actix::test]
 async fn a_standby_cluster_is_built_by_methods_of_its_own() {
     let node = MadeUp::new("  archive: {command: b, no_leader: true}\n");
@@ -251,7 +252,8 @@ async fn a_standby_cluster_is_built_by_methods_of_its_own() {
     assert_eq!(found, [("archive", true)]);
 }
 
-/// Each of them decides whether this node leads on, gives way, or stops its PostgreSQL.
+/// Each of these inputs determines whether this node remains leader, steps down or stops
+/// PostgreSQL.
 #[actix::test]
 async fn the_flows_are_told_what_the_node_and_the_consensus_have_seen() {
     let node = MadeUp::new("");
@@ -286,7 +288,7 @@ async fn a_lease_counts_until_its_deadline() {
     assert!(live(Some(clock::now() + 60_000)) && !live(Some(clock::now())) && !live(None));
 }
 
-/// It may be gone itself, and the leader would stop for it.
+/// The member may itself be down, and the leader would stop for nothing.
 #[actix::test]
 async fn nothing_is_handed_to_a_member_that_is_not_heard() {
     let node = MadeUp::new("");

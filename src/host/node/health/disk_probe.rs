@@ -1,5 +1,5 @@
-//! Notices a disk under the data directory that takes no writes any more: commits hang then, while
-//! reads and Surus's own questions are answered from memory.
+//! Detects when the disk that holds the data directory stops accepting writes. Commits then hang,
+//! while reads and Surus's own queries are still served from memory.
 use std::process::Stdio;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Writes a block beside the WAL once in `loop_wait` while PostgreSQL runs.
+/// Writes a probe block in pg_wal once per `loop_wait` while PostgreSQL is running.
 pub async fn watch_disk(context: Rc<NodeContext>) {
     loop {
         tokio::time::sleep(Duration::from_millis(context.dynamic().loop_wait_ms)).await;
@@ -26,7 +26,7 @@ pub async fn watch_disk(context: Rc<NodeContext>) {
                 if let Some(sentence) = refused.filter(|_| runs) {
                     context.warn_once(&sentence);
                 }
-                // Its disk has just answered.
+                // The disk has just responded, so this call is unlikely to hang.
                 let fits = blocking(move || server.fits_a_segment()).await.unwrap_or(true);
                 context.seen.borrow_mut().server.lacks_segment = !fits;
             }
@@ -35,7 +35,8 @@ pub async fn watch_disk(context: Rc<NodeContext>) {
     }
 }
 
-/// A process of its own: a thread that waits for a disk would keep the daemon from ending.
+/// Writes the probe block in a separate process, because a thread blocked on a disk would prevent
+/// the daemon from exiting.
 fn write_block(server: &Server) -> Result<Child, Problem> {
     let mut command = Command::new("dd");
     command.args(["if=/dev/zero", "bs=512", "count=1", "conv=fsync"]);
@@ -48,8 +49,9 @@ fn write_block(server: &Server) -> Result<Child, Problem> {
     command.spawn().context("could not try the disk under the data directory")
 }
 
-/// The sentence for a disk that is full, read-only or broken; `None`: it took the block. Such a disk does not hang:
-/// PostgreSQL gets the same answer, and ends by itself where its WAL is concerned.
+/// Returns the error message for a full, read-only or faulty disk, or `None` if the write
+/// succeeded. Such a disk does not hang: PostgreSQL gets the same error and exits by itself if its
+/// WAL is affected.
 async fn refusal(writing: Child) -> Option<String> {
     let ended = writing.wait_with_output().await.ok()?;
     let said = String::from_utf8_lossy(&ended.stderr);
@@ -67,7 +69,8 @@ mod tests {
     use crate::node::testing::{MadeUp, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
-    /// Without a flush it would end in memory, however the disk is. /dev/null takes any write, and refuses a flush.
+    /// Without a flush the write would complete in memory regardless of the disk's state. /dev/null
+    /// accepts any write but rejects a flush.
     #[actix::test]
     async fn the_block_that_is_tried_is_flushed() {
         let node = MadeUp::new("");
@@ -78,7 +81,7 @@ mod tests {
         assert!(!writing.wait().await.expect("it ends").success());
     }
 
-    /// A disk that was full, or mounted anew for reading only, counted as one that takes writes.
+    /// A disk that is full or was remounted read-only must not be treated as writable.
     #[actix::test]
     async fn a_disk_that_refuses_the_block_is_named() {
         let node = MadeUp::new("");
@@ -92,8 +95,8 @@ mod tests {
         assert!(within(Duration::from_secs(30), is_named).await, "{}", warned());
     }
 
-    /// On full disks each member was chosen in turn, once a second: PostgreSQL ended in each promotion, and each cost a
-    /// timeline.
+    /// Otherwise, with full disks, each member would be chosen in turn once per second. PostgreSQL
+    /// would exit during every promotion, and each attempt would use up a timeline.
     #[actix::test]
     async fn a_standby_without_room_for_a_segment_is_not_chosen() {
         let node = MadeUp::new("");

@@ -1,4 +1,4 @@
-//! The disks that this node writes to: how much room they have, and how fast it gets less.
+//! Tracks the free space on the disks that this node writes to, and the rate at which it shrinks.
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -14,13 +14,13 @@ use crate::postgres::Server;
 use surus_pure::config::Config;
 use surus_pure::doctor::{Disk, Trend};
 
-/// Time between two readings.
+/// Sampling interval.
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The free bytes of each disk, minute by minute; by the number of its device.
+/// Per-minute history of each disk's free bytes, keyed by device number.
 pub type Room = BTreeMap<u64, Trend>;
 
-/// Notes once a minute how much room is left.
+/// Records the free space once per minute.
 pub async fn watch_room(context: Rc<NodeContext>) {
     loop {
         tokio::time::sleep(MINUTE).await;
@@ -28,7 +28,8 @@ pub async fn watch_room(context: Rc<NodeContext>) {
     }
 }
 
-/// Only while PostgreSQL runs: a copy that is made here fills the disk as well, and was known to fit.
+/// Records the free space only while PostgreSQL is running. A base backup also fills the disk, but
+/// it was already checked to fit.
 async fn note_room(context: &NodeContext) {
     let (config, server) = (context.config(), context.server().ok());
     let found = blocking(move || disks(&config, server.as_ref())).await.unwrap_or_default();
@@ -41,7 +42,7 @@ async fn note_room(context: &NodeContext) {
     }
 }
 
-/// The disks, each once. Waits for them, however long they take.
+/// Returns each disk once. Blocks without a timeout until the disks respond.
 pub fn look(config: &Config, server: Option<&Server>, room: &Room) -> Vec<Disk> {
     let found = disks(config, server).into_iter();
     let fills = |device: u64| room.get(&device).map_or(0, Trend::falls);

@@ -1,4 +1,4 @@
-//! Notices a part of PostgreSQL that hangs while the rest of it goes on.
+//! Detects that one part of PostgreSQL hangs while the rest keeps running.
 use std::time::Duration;
 
 use crate::node::NodeContext;
@@ -6,20 +6,20 @@ use crate::os::clock;
 use surus_pure::cluster::failover::promotion_progress::hangs_since;
 use surus_pure::consensus::io::Input;
 
-/// Pause between two looks at an answer that has not come.
+/// Interval between checks on an outstanding response.
 pub const STEP: Duration = Duration::from_millis(250);
 
-/// The part whose answer is waited for.
+/// The component whose response is awaited.
 #[derive(Clone, Copy, Debug)]
 pub enum Part {
-    /// The disk under the data directory, which is to take a write.
+    /// The disk of the data directory, which must complete a write.
     Disk,
-    /// The postmaster, which is to answer a new client.
+    /// The postmaster, which must respond to a new connection.
     Postmaster,
 }
 
-/// Waits for this answer, and returns it. One that takes longer than the ttl is told to the consensus, which lets
-/// another member lead if one can.
+/// Waits for `response` and returns it. A wait longer than the ttl is reported to consensus, which
+/// lets another member take over if one can.
 pub async fn watch<T>(context: &NodeContext, part: Part, answer: impl Future<Output = T>) -> T {
     let begun = clock::now();
     let mut answer = std::pin::pin!(answer);

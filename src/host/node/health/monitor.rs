@@ -31,17 +31,18 @@ pub use pending_restart::{keep_pending_restart, pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
 
 thread_local! {
-    /// The one monitoring connection of this thread; taken out while it is in use.
+    /// This thread's single monitoring connection; taken out of the cell while in use.
     static MONITOR: RefCell<Option<Monitor>> = const { RefCell::new(None) };
 }
 
-/// The monitoring connection, for short questions that cannot wait for a login; `None`: there is none, or a poll waits
-/// for its answer.
+/// Returns the monitoring connection, for short queries that cannot wait for a login. Returns
+/// `None` if there is no connection or a poll is using it.
 pub fn session() -> Option<Arc<Session>> {
     MONITOR.with_borrow(|monitor| monitor.as_ref()?.session())
 }
 
-/// Polls once in `loop_wait` or [`POLL_MS_MAX`], at each request of the consensus, and after each change.
+/// Polls once per `loop_wait` or [`POLL_MS_MAX`], whichever is shorter, on each request from
+/// consensus, and after each change.
 pub async fn keep_polling(context: Rc<NodeContext>, mut words: mpsc::UnboundedReceiver<Word>) {
     loop {
         let pulse = Duration::from_millis(context.dynamic().loop_wait_ms.min(POLL_MS_MAX));
@@ -57,15 +58,15 @@ pub async fn keep_polling(context: Rc<NodeContext>, mut words: mpsc::UnboundedRe
     }
 }
 
-/// The rounds of all questions that wait, each once: one poll that begins now answers them, and none
-/// stands behind the polls for others.
+/// Returns the distinct rounds of all pending requests. A single poll that starts now answers all
+/// of them, so no request queues behind polls for other requests.
 fn rounds(first: Word, words: &mut mpsc::UnboundedReceiver<Word>) -> BTreeSet<u64> {
     let waiting = std::iter::from_fn(|| words.try_recv().ok());
     std::iter::once(first).chain(waiting).map(|Word::AskFresh(round)| round).collect()
 }
 
-/// Polls PostgreSQL once, if it runs, and publishes the facts. They carry the `round` of the
-/// consensus that asked for them; 0: none did.
+/// Polls PostgreSQL once, if it is running, and publishes the facts. The facts carry the consensus
+/// `round` that requested them, or 0 if unrequested.
 pub async fn poll(context: &Rc<NodeContext>, round: u64) {
     poll_for(context, &BTreeSet::from([round])).await;
 }
@@ -96,8 +97,8 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     }
 }
 
-/// Compares a standby with its source: the leader, or the remote if this node leads a standby
-/// cluster.
+/// Returns true if a standby's WAL reception has stalled relative to its source: the leader, or the
+/// remote server if this node is a standby leader.
 fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
     let view = context.view();
     let leader = view.cluster.lease.as_ref().filter(|lease| lease.holder != context.id);
@@ -112,9 +113,10 @@ fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
         && sql.in_recovery
 }
 
-/// The switch at which the server's timeline left its parent; read once for each timeline and start, as another copy
-/// may have another one of the same number. A standby has the history before any WAL of a new one. Another thread reads
-/// it: this one is to tell of a disk that hangs.
+/// Returns the point at which the server's timeline forked from its parent. It is read once per
+/// timeline and server start, because rebuilt data may have a different timeline with the same
+/// number. A standby has the history file before any WAL of a new timeline. The file is read on
+/// another thread, because this thread must remain able to report a hanging disk.
 async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
     let of = (sql.timeline, sql.postmaster_start_time.clone());
     let known = context.seen.borrow().server.left.clone().filter(|(known, _)| *known == of);
@@ -139,8 +141,8 @@ async fn left(context: &NodeContext, sql: &SqlFacts) -> Option<Switch> {
     left
 }
 
-/// Takes over the result of a poll, unless a later poll has ended before: operations and requests
-/// poll at the same time.
+/// Records the result of a poll, unless a later poll has already finished. Operations and requests
+/// poll concurrently.
 fn note(context: &NodeContext, number: u64, answer: Answer) {
     let standby = context.standby_role();
     let mut seen = context.seen.borrow_mut();
@@ -171,10 +173,10 @@ fn note(context: &NodeContext, number: u64, answer: Answer) {
     seen.server.sql = answer.ok().filter(|_| alive);
 }
 
-/// A change of the failure, with its text.
+/// A change in the poll's failure state, with the error text.
 #[derive(Debug, PartialEq, Eq)]
 enum Change<'a> {
-    /// Surus's own login is refused.
+    /// PostgreSQL rejects Surus's login.
     Denied(&'a str),
     Failed(&'a str),
     Ended,
@@ -199,8 +201,8 @@ fn fingerprint(context: &NodeContext) -> (Option<bool>, bool, bool) {
     (in_recovery, seen.server.postmaster_alive, seen.server.sql_failure.is_some())
 }
 
-/// Facts; else the failure, if there is one, and whether the control file says that the server is
-/// in recovery.
+/// The facts of a poll. On error, the failure (if any) and whether the control file shows that the
+/// server is in recovery.
 type Answer = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
 
 async fn query(context: &NodeContext) -> Answer {
@@ -212,8 +214,8 @@ async fn query(context: &NodeContext) -> Answer {
     match facts {
         Ok(facts) => Ok(facts),
         Err(Refusal::Denied(problem)) => {
-            // A server that asks for a password is past recovery or in hot standby: the file is up
-            // to date.
+            // A server that asks for a password has finished recovery or is in hot standby, so the
+            // control file is current.
             let control = server.control().await.ok();
             let in_recovery = control.map(|control| !control.out_of_recovery());
             Err((Some(SqlFailure { text: problem.into(), denied: true }), in_recovery))
@@ -228,8 +230,8 @@ async fn query(context: &NodeContext) -> Answer {
     }
 }
 
-/// Keeps PostgreSQL's own log from filling the disk that it shares with the Raft log, in a task of its
-/// own: the disk may be slow.
+/// Truncates PostgreSQL's log file so that it does not fill the disk that it shares with the Raft
+/// log. Runs in a separate task, because the disk may be slow.
 pub fn keep_log_short(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     if std::mem::replace(&mut context.seen.borrow_mut().upkeep.shortens_log, true) {

@@ -1,4 +1,5 @@
-//! Notices a postmaster that hangs: it answers no new client. Old sessions may go on, Surus's own among them.
+//! Detects a hung postmaster that no longer responds to new connections. Existing sessions,
+//! including Surus's, may continue to work.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use crate::node::health::hang_detector::{Part, watch};
 use crate::postgres::Server;
 use crate::postgres::client::probe::until_answered;
 
-/// Connects once in a ttl while PostgreSQL runs.
+/// Opens a new connection once per ttl while PostgreSQL is running.
 pub async fn watch_answers(context: Rc<NodeContext>) {
     loop {
         tokio::time::sleep(Duration::from_millis(context.dynamic().ttl_ms)).await;
@@ -17,8 +18,8 @@ pub async fn watch_answers(context: Rc<NodeContext>) {
     }
 }
 
-/// Waits for an answer of the postmaster that runs now, or for its end. Where its queue is full, the kernel repeats
-/// an attempt ever more seldom, also when another postmaster has taken its place.
+/// Waits until the current postmaster responds or exits. If its listen queue is full, the kernel
+/// retries the connection with increasing backoff, even after another postmaster has replaced it.
 async fn try_postmaster(context: &NodeContext, server: &Server) {
     let Some(postmaster) = server.held.alive() else { return };
     let answer = async {
@@ -39,7 +40,7 @@ mod tests {
     use crate::postgres::process::pidfd::Hold;
     use crate::postgres::testing::{Process, listening};
 
-    /// For up to a minute the next one would count as hung as well.
+    /// Otherwise the next postmaster would also be considered hung for up to a minute.
     #[actix::test]
     async fn an_attempt_ends_with_the_postmaster_that_it_was_for() {
         let node = MadeUp::new("");

@@ -1,5 +1,5 @@
-//! Inspections of the remote of a standby cluster: regular ones by its leader, one before anything
-//! is copied from it, and one before a change of the section is accepted.
+//! Inspects the remote server of a standby cluster: periodically from the standby leader, before
+//! anything is copied from it, and before a change to the `standby_cluster` section is accepted.
 mod section;
 
 use std::rc::Rc;
@@ -18,16 +18,16 @@ use surus_pure::problem::{Problem, problem};
 
 pub use section::check_section;
 
-/// Pause between two inspections while there is no fault; else it is `loop_wait`.
+/// Interval between inspections while there is no problem. Otherwise the interval is `loop_wait`.
 const CALM: Duration = Duration::from_secs(10);
-/// Problem shown while replay is paused, as PostgreSQL does when the remote raises a parameter
-/// beyond ours.
+/// The problem reported while replay is paused. PostgreSQL pauses replay when the remote raises a
+/// parameter above the local value.
 const REPLAY_PAUSED: &str = "replay here is paused: where PostgreSQL's log names a parameter that \
                              is lower than on the remote, raise it in the dynamic configuration \
                              and restart, else resume it by pg_wal_replay_resume()";
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The values that an inspection depends on: where they change, the next one is due.
+/// The inputs of an inspection. A change triggers the next inspection.
 #[derive(Clone, Debug, PartialEq)]
 struct Duty {
     section: StandbyCluster,
@@ -41,7 +41,7 @@ fn duty(context: &NodeContext) -> Option<Duty> {
     Some(Duty { section, config_version: view.cluster.config_version })
 }
 
-/// Inspects the remote while this node leads a standby cluster. Ends with the daemon.
+/// Inspects the remote while this node is a standby leader. Runs until the daemon exits.
 pub async fn keep_watch(context: Rc<NodeContext>) {
     let mut view = context.view.clone();
     let mut dynamic = context.dynamic.subscribe();
@@ -133,14 +133,16 @@ async fn look(context: &Rc<NodeContext>, duty: &Duty) -> Option<RemoteFacts> {
     Some(facts)
 }
 
-/// Number of inspections in a row, under the same configuration, that found the slot in use.
+/// Returns the number of consecutive inspections under the same configuration that found the slot
+/// in use.
 fn slot_busy_looks(context: &NodeContext, config_version: u64) -> u8 {
     let seen = context.seen.borrow();
     let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
     last.map_or(0, |facts| facts.slot_busy_looks)
 }
 
-/// Facts of the first host that accepts writes, else of the first that answers.
+/// Returns the facts of the first host that accepts writes, or otherwise of the first host that
+/// responds.
 async fn ask(context: &Rc<NodeContext>, server: &Server, section: &StandbyCluster) -> RemoteFacts {
     let mut facts = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
     let mut silent = Vec::new();
@@ -184,7 +186,7 @@ async fn probe(
     server.probe(&from).await
 }
 
-/// Adds the problems of the section and of the remote to the facts.
+/// Adds the problems with the section and the remote to `facts`.
 async fn judge(
     server: &Server,
     section: &StandbyCluster,
@@ -224,7 +226,7 @@ async fn judge(
     }
 }
 
-/// Creates the slot on the remote where it is missing. True: another server uses it.
+/// Creates the slot on the remote if it is missing. Returns true if another server is using it.
 async fn see_to_slot(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -257,10 +259,10 @@ fn answering_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostP
     section.hosts().into_iter().find(|host| host.to_string() == wanted)
 }
 
-/// Inspects the remote before anything is copied from it, or compared with it.
+/// Inspects the remote before anything is copied from it or compared with it.
 ///
 /// # Errors
-/// It does not answer, or it is another cluster.
+/// Returns an error if the remote does not respond or is a different cluster.
 pub async fn must_be_same_cluster(context: &Rc<NodeContext>) -> Result<RemoteFacts, Problem> {
     let section = context.dynamic().standby_cluster.clone();
     let section = section.ok_or("this is no standby cluster any more")?;

@@ -1,5 +1,6 @@
-//! Notices data that a person puts into the data directory while the node waits to copy the cluster. They may be the
-//! only copy that can lead, and without a leader the wait has no end.
+//! Detects data that an operator puts into the data directory while the node waits for a replica
+//! build. It may be the only copy of the data that can lead, and without a leader the wait never
+//! ends.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,11 +11,12 @@ use crate::postgres::datadir::size::exact_bytes_in;
 use surus_pure::cluster::facts::{DataDirectory, Phase};
 use surus_pure::problem::{Problem, problem};
 
-/// Pause between two looks. Data count once their size has not changed for so long: `cp` may write the control file
-/// long before the last table, and no server may start on a part.
+/// Interval between checks. The data is accepted once its size has been stable for this long,
+/// because `cp` may write the control file long before the last table, and a server must not start
+/// on incomplete data.
 const STEP: Duration = Duration::from_secs(5);
 
-/// Looks for such data for as long as the daemon runs.
+/// Checks for such data periodically while the daemon runs.
 pub async fn watch_for_data(context: Rc<NodeContext>) {
     let mut bytes = None;
     loop {
@@ -23,7 +25,8 @@ pub async fn watch_for_data(context: Rc<NodeContext>) {
     }
 }
 
-/// Notes whether data are there, of which the last look found `before` bytes; returns their size now.
+/// Records whether the data is present and complete, and returns its current size. `before` is the
+/// size at the previous check.
 async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     let runs = context.seen.borrow().server.postmaster_alive;
     let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
@@ -32,7 +35,7 @@ async fn look(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     };
     let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();
     let server = &mut context.seen.borrow_mut().server;
-    // A server is started on them when they are complete.
+    // A server is started on the data once it is complete.
     server.data_is_back = bytes.is_some() && (bytes == before || runs);
     if server.data_is_back {
         tracing::info!("the data directory holds a cluster that this node has not copied there");
@@ -47,8 +50,9 @@ fn waits_for_copy(context: &NodeContext) -> bool {
     has_none && seen.phase() == Phase::Building
 }
 
-/// The size of a cluster that is not a copy of this node's; `None`: there is none. The mark is read last: a copy has
-/// it before its first file. Where a server `runs` the size decides nothing, and is 0. Blocks.
+/// Returns the size of a cluster that this node did not copy itself, or `None` if there is none.
+/// The marker file is read last, because a build writes it before its first data file. If a server
+/// `runs`, the size is irrelevant and 0 is returned. This call blocks.
 fn bytes_of_others(server: &Server, runs: bool) -> Result<Option<u64>, Problem> {
     let files = server.files();
     let is_cluster = files.is_there(&server.data_dir.join("global/pg_control"))?;
@@ -70,7 +74,7 @@ mod tests {
     use crate::node::testing::MadeUp;
     use surus_pure::flow::node::State;
 
-    /// A node that waits for a copy, with a control file in its data directory.
+    /// Returns a node that is waiting for a build and has a control file in its data directory.
     fn waiting() -> (MadeUp, Server) {
         let node = MadeUp::new("");
         let server = node.context.server().expect("it has one");
@@ -85,7 +89,7 @@ mod tests {
         node.context.seen.borrow().server.data_is_back
     }
 
-    /// PostgreSQL would recover, and accept writes, on a part of its tables. Promise P4.
+    /// Otherwise PostgreSQL would recover and accept writes with only some of its tables (P4).
     #[actix::test]
     async fn data_count_once_they_grow_no_more() {
         let (node, server) = waiting();
@@ -101,7 +105,7 @@ mod tests {
         assert!(is_back(&node), "a server that runs may write without end");
     }
 
-    /// What could not be read counted as 0 bytes, and so as a copy that has ended. Promise P4.
+    /// Unreadable files must not count as 0 bytes, which would look like a finished copy (P4).
     #[actix::test]
     async fn data_of_which_a_part_cannot_be_seen_do_not_count() {
         let (node, server) = waiting();
@@ -117,7 +121,7 @@ mod tests {
         assert!(is_back(&node));
     }
 
-    /// A copy that stands still for a while would be called off, and begun anew.
+    /// Otherwise a build that stalls briefly would be cancelled and restarted.
     #[actix::test]
     async fn the_own_copy_is_nobody_elses() {
         let (node, server) = waiting();

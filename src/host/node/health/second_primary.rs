@@ -1,6 +1,6 @@
-//! A second primary that a person has made here in a pause. What it wrote has to be known, too, when it is a standby
-//! again, before the pause is over or after it: it may be on the leader's own timeline, and would follow with rows that
-//! no other node has.
+//! Tracks a second primary that an operator created on this node during a pause. Its writes must
+//! still be known once it is a standby again, during or after the pause, because it may be on the
+//! leader's timeline and would follow with rows that no other node has.
 use crate::guard::deadline::lock;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
@@ -10,7 +10,7 @@ use surus_pure::cluster::state::CopyId;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
-/// Remembers a PostgreSQL that accepts writes here without a lease; call it after each poll.
+/// Records that the local PostgreSQL accepts writes without a lease. Call this after each poll.
 pub async fn note_writes(context: &NodeContext) {
     let Some(timeline) = writes_beside(context) else { return };
     let copy = context.seen.borrow().local_copy.id;
@@ -23,8 +23,10 @@ pub async fn note_writes(context: &NodeContext) {
     }
 }
 
-/// The timeline that was noted so of the present copy, unless this node has led there; 0: none. The arbiter must not
-/// take it for a leader's. [`ANY_TIMELINE`] where that cannot be read: the node may lead again when it can.
+/// Returns the timeline on which the current data was a second primary, or 0 if there is none or
+/// this node has since led on it. The arbiter must not mistake that timeline for a leader's.
+/// Returns [`ANY_TIMELINE`] if the record is unreadable; the node may lead again once it is
+/// readable.
 pub async fn beside_on(context: &NodeContext) -> u32 {
     read_note(context).await.unwrap_or_else(|problem| {
         context.warn_once(&format!("cannot see whether this was a second primary: {problem}"));
@@ -37,7 +39,7 @@ async fn read_note(context: &NodeContext) -> Result<u32, Problem> {
     let known = || context.seen.borrow().server.beside.clone().filter(|(of, _)| *of == copy);
     if known().is_none() {
         let noted = context.server()?.beside_on(copy).await?;
-        // A poll beside this one may have noted it just now.
+        // A concurrent poll may have cached the record in the meantime.
         if known().is_none() {
             keep(context, copy, noted);
         }
@@ -53,7 +55,7 @@ async fn read_note(context: &NodeContext) -> Result<u32, Problem> {
     Ok(if has_led { 0 } else { timeline })
 }
 
-/// Keeps what is noted of this copy, and the history of that timeline if it was read already.
+/// Caches the record for `copy`, and keeps the timeline's history if it has already been read.
 fn keep(context: &NodeContext, copy: CopyId, noted: Option<u32>) {
     let seen = &mut context.seen.borrow_mut().server.beside;
     let is_same = |(of, known): &(CopyId, Option<Beside>)| {
@@ -64,9 +66,10 @@ fn keep(context: &NodeContext, copy: CopyId, noted: Option<u32>) {
     }
 }
 
-/// The history of this timeline of the copy. Each poll needs it, and a disk that hangs must not hold up the thread that
-/// is to tell of it: it is read once, and by another. One that cannot be read counts as empty until the next poll: a
-/// node that is not known to have led there is not taken for a leader.
+/// Returns the history of `timeline` in this data directory. Every poll needs it, and a hanging
+/// disk must not block the thread that reports the hang, so it is read once and on another thread.
+/// An unreadable history is treated as empty until the next poll, so a node that is not known to
+/// have led on the timeline is not treated as its leader.
 async fn read_way(context: &NodeContext, (copy, timeline): (CopyId, u32)) -> Vec<Switch> {
     let read = async {
         let server = context.server()?;
@@ -92,7 +95,8 @@ fn writes_beside(context: &NodeContext) -> Option<u32> {
     view.cluster.written_beside(context.id, is_guarded(context), seen.server.sql.as_ref())
 }
 
-/// An earlier daemon's guard may not be found yet.
+/// Returns true if there is a guard, or if an earlier daemon run's guard may not have been found
+/// yet.
 fn is_guarded(context: &NodeContext) -> bool {
     let deadline = lock(&context.guarding.deadline);
     deadline.guard.is_some() || !deadline.knows_guard
@@ -131,7 +135,8 @@ mod tests {
         assert_eq!(noted(2, false, true).await, Some(3), "it is a standby again");
     }
 
-    /// Else its commits would pass for those of a leader that began the same timeline. Promise P2.
+    /// Otherwise its commits would be mistaken for the commits of a leader that started the same
+    /// timeline (P2).
     #[actix::test]
     async fn what_a_second_primary_wrote_is_known_until_it_leads() {
         let node = MadeUp::new("");
@@ -150,7 +155,8 @@ mod tests {
         assert_eq!(wrote(copy, 2).await, 3);
     }
 
-    /// A node that was a second primary on timeline 3, and took that over for the cluster; the file with its history.
+    /// Returns a node that was a second primary on timeline 3 and then became the cluster's leader
+    /// on it, and the path of its history file.
     async fn took_over(text: &str) -> (MadeUp, PathBuf) {
         let node = MadeUp::new("");
         let file = node.dir.path().join("data/pg_wal/00000003.history");
@@ -163,7 +169,7 @@ mod tests {
         (node, file)
     }
 
-    /// A disk that hangs would have held up the thread that is to tell of it.
+    /// Otherwise a hanging disk would block the thread that must report the hang.
     #[actix::test]
     async fn no_poll_reads_the_history_of_a_second_primary_again() {
         let (node, file) = took_over("2\t0/5000000\tx\n").await;
@@ -172,7 +178,7 @@ mod tests {
         assert_eq!(beside_on(&node.context).await, 0, "that is known");
     }
 
-    /// Else it may not lead again before the next start of its daemon.
+    /// Otherwise the node could not lead again until its daemon restarts.
     #[actix::test]
     async fn a_history_that_could_not_be_read_is_read_again() {
         let (node, file) = took_over("2\t").await;
@@ -181,7 +187,7 @@ mod tests {
         assert_eq!(beside_on(&node.context).await, 0);
     }
 
-    /// It would be chosen for a leader by commits that no other member has. Promise P2.
+    /// Otherwise the node would be elected on the basis of commits that no other member has (P2).
     #[actix::test]
     async fn a_note_that_cannot_be_read_may_be_of_any_timeline() {
         let node = MadeUp::new("");
@@ -192,7 +198,7 @@ mod tests {
         assert_eq!(beside_on(&node.context).await, 0);
     }
 
-    /// It was read before.
+    /// The absence of a record was cached earlier.
     #[actix::test]
     async fn a_second_primary_is_known_from_its_note_on() {
         let node = MadeUp::new("");

@@ -1,7 +1,9 @@
-//! Snapshots of the cluster's state, one for each of the last days, beside the Raft log (CON-14): they serve where the
-//! logs are damaged, and show a configuration that was changed by mistake.
+//! Keeps a daily snapshot of the cluster state for the last few days next to the Raft log (CON-14).
+//! The snapshots allow recovery from damaged Raft logs and show what a configuration was before a
+//! mistaken change.
 //!
-//! Absent on purpose: other places. For a disk that is lost the operator saves them elsewhere.
+//! Other locations are deliberately not supported. To survive the loss of a disk, the operator must
+//! copy the snapshots elsewhere.
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -21,22 +23,23 @@ use crate::os::{clock, private_file};
 use surus_pure::consensus::recovery::snapshot_file::{Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Their directory in `raft.data_dir`.
+/// Name of the snapshot directory in `raft.data_dir`.
 const PLACE: &str = "backup";
-/// Snapshots that are kept.
+/// Number of snapshots to retain.
 const KEPT: usize = 7;
-/// Length of the date at the beginning of the wall clock's text.
+/// Length of the date prefix of a formatted wall-clock time.
 const DATE_CHARS: usize = 10;
-/// Time between two looks whether there is one of today.
+/// Interval between checks for today's snapshot.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Limit for the consensus to draw a key.
+/// Timeout for consensus to generate a snapshot key.
 const KEY_WAIT: Duration = Duration::from_secs(1);
 
-/// Keeps one for each day until the daemon ends.
+/// Writes one snapshot per day until the daemon exits.
 pub async fn keep_daily(context: Rc<NodeContext>) {
     let mut told: Option<Problem> = None;
     while !context.is_over.get() {
-        // The old members believe a file by this node's present key.
+        // The old members trust a snapshot only by this node's current key, so rewrite it after a
+        // renewal.
         match key_rotation::renew(&context).await {
             Ok(true) => forget_today(&context).await,
             Ok(false) => {}
@@ -51,20 +54,20 @@ pub async fn keep_daily(context: Rc<NodeContext>) {
     }
 }
 
-/// The directory, and the file of today in it.
+/// Returns the snapshot directory and the path of today's snapshot.
 fn of_today(context: &NodeContext) -> (PathBuf, PathBuf) {
     let (place, today) = (context.config().raft.data_dir.join(PLACE), clock::wall());
     let file = place.join(format!("{}.json", &today[..DATE_CHARS]));
     (place, file)
 }
 
-/// Removes that of today, to be written again.
+/// Removes today's snapshot so that it is written again.
 async fn forget_today(context: &NodeContext) {
     let (_, file) = of_today(context);
     blocking(move || fs::remove_file(file).ok()).await.ok();
 }
 
-/// Writes that of today, unless it is there or the cluster does not exist yet.
+/// Writes today's snapshot, unless it already exists or the cluster does not exist yet.
 async fn keep(context: &NodeContext) -> Result<(), Problem> {
     let (place, file) = of_today(context);
     let (shown, wanted) = (file.display().to_string(), file.clone());
@@ -75,11 +78,12 @@ async fn keep(context: &NodeContext) -> Result<(), Problem> {
     blocking(move || put(&place, &file, &text)).await?.context(shown)
 }
 
-/// The state as `surus snapshot save` writes it; `None`: the cluster does not exist yet, or this node does not know what
-/// has been agreed on while it was away. What it knew then is in an earlier file.
+/// Returns the state in the format of `surus snapshot save`. Returns `None` if the cluster does not
+/// exist yet, or if this node has not caught up with what was committed while it was away. Its
+/// earlier state is already in an older snapshot.
 ///
 /// # Errors
-/// The consensus is too busy to draw a key for it.
+/// Returns an error if consensus is too busy to generate a snapshot key.
 async fn state(context: &NodeContext) -> Result<Option<String>, Problem> {
     let saved = context.with_snapshot(|look| {
         if !look.fresh() || look.view.is_returning {
@@ -95,10 +99,11 @@ async fn state(context: &NodeContext) -> Result<Option<String>, Problem> {
     Ok(Some(format!("{:#}", saved.with_key(key).sealed())))
 }
 
-/// The key for a file; `None`: this node has no key of its own to sign it with.
+/// Waits for the snapshot key. Returns `None` if this node has no node key to sign it with.
 ///
 /// # Errors
-/// There is no answer yet. A file without its key would stay so for the whole day.
+/// Returns an error on timeout, because a snapshot written without its key would lack it for the
+/// whole day.
 async fn drawn(
     key: oneshot::Receiver<SnapshotKey>,
     at_most: Duration,
@@ -109,7 +114,8 @@ async fn drawn(
     }
 }
 
-/// Writes the file for the daemon's account alone, as it holds secrets, and removes the oldest ones.
+/// Writes the snapshot and removes the oldest snapshots. The file contains secrets, so only the
+/// daemon's OS user can read it.
 fn put(place: &Path, file: &Path, text: &str) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(place)?;
     if !fs::symlink_metadata(place)?.is_dir() {
@@ -119,13 +125,15 @@ fn put(place: &Path, file: &Path, text: &str) -> io::Result<()> {
     let found = fs::read_dir(place)?.map(|entry| entry.map(|entry| entry.path()));
     let mut days = found.collect::<io::Result<Vec<PathBuf>>>()?;
     days.retain(|path| is_of_a_day(path));
-    // Those of days to come are of a clock that was wrong, and go first: else that of today would, to be written again.
+    // Snapshots dated in the future come from a wrong clock and are removed first. Otherwise
+    // today's snapshot would be removed and written again.
     days.sort_by_key(|path| (path.as_path() <= file, path.clone()));
     let excess = days.len().saturating_sub(KEPT);
     days.drain(..excess).try_for_each(fs::remove_file)
 }
 
-/// True for a snapshot of ours: what people put there stays, with a time of the day in its name for instance.
+/// Returns true for a file name that Surus generates. Files added by operators, for example with a
+/// time of day in the name, are kept.
 fn is_of_a_day(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let date = name.strip_suffix(".json").filter(|date| date.len() == DATE_CHARS);
@@ -173,7 +181,8 @@ mod tests {
         assert_eq!(fs::read_to_string(today).expect("it reads"), "as it was", "one a day");
     }
 
-    /// Members of the old cluster did not believe the one that began with a file without its key.
+    /// Members of the old cluster do not trust a node that was started from a snapshot without its
+    /// key.
     #[tokio::test]
     async fn a_snapshot_waits_for_its_key() {
         let (reply, key) = oneshot::channel();
@@ -184,7 +193,7 @@ mod tests {
         assert_eq!(drawn(key, KEY_WAIT).await, Ok(None), "this node has no key");
     }
 
-    /// It was removed as the oldest one, and written again with each look.
+    /// Otherwise today's snapshot would be removed as the oldest and rewritten on every check.
     #[test]
     fn the_snapshot_of_today_stays_beside_those_of_a_wrong_clock() {
         let home = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,11 @@
-//! Another key for this node when the present one is old enough (SEC-15), if the cluster's configuration asks for that.
+//! Rotates this node's key once it is old enough (SEC-15), if the cluster configuration enables
+//! rotation.
 //!
-//! A note beside the Raft log says since when the key is in use. One that an operator has changed begins anew.
+//! A state file next to the Raft log records since when the key has been in use. If an operator
+//! changes the key, its age restarts from zero.
 //!
-//! Absent on purpose: a date by the log. A clock that is wrong changes a key early or late, which does no harm.
+//! The date is deliberately not taken from the Raft log. A wrong clock only rotates a key early or
+//! late, which is harmless.
 use std::io;
 use std::path::Path;
 
@@ -14,18 +17,21 @@ use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// The note in `raft.data_dir`: the key, and the second since 1970 at which it was seen first.
+/// The state file in `raft.data_dir`. It contains the key and the Unix time at which the key was
+/// first observed.
 const NOTE: &str = "key-since";
-/// The youngest key that is replaced, in seconds. Each node proves its last few keys: a member that was away for longer
-/// than these lasted could talk to no other, and `365` is easily written for `365d`.
+/// Minimum key age for rotation, in seconds. Each node authenticates with only its last few keys,
+/// so a member that was away for longer than those lasted could not communicate with any other. It
+/// is also easy to write `365` instead of `365d`.
 const AFTER_S_MIN: u64 = 86_400;
-/// The time between the changes of two members, in seconds.
+/// Interval between the key rotations of two members, in seconds.
 const APART_S: u64 = 3_600;
 
-/// Draws another key if that is due; true if it did.
+/// Generates a new key if rotation is due, and returns true if it did.
 ///
 /// # Errors
-/// The note cannot be used, or the key not be changed now: it is tried again.
+/// Returns an error if the state file is unusable or the key cannot be changed now. The caller
+/// retries later.
 pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
     let (view, after_s) = (context.view(), context.dynamic().rekey_after_ms / 1000);
     let members = &view.cluster.members;
@@ -45,12 +51,14 @@ pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
     Ok(true)
 }
 
-/// The members change theirs one after the other; `place` is this one's.
+/// Returns true if rotation is due. Members rotate one after another; `place` is this member's
+/// position in that order.
 fn is_due(age_s: u64, after_s: u64, place: u64) -> bool {
     age_s >= after_s.max(AFTER_S_MIN) + APART_S * place
 }
 
-/// The time since which this key is in use: from now on, unless the note names it.
+/// Returns the time since which `key` has been in use. If the state file does not contain the key,
+/// records and returns the current time.
 fn since(note: &Path, key: &str, now_s: u64) -> io::Result<u64> {
     let text = private_file::read(note)?.unwrap_or_default();
     let noted = text.trim().split_once(' ').filter(|(known, _)| *known == key);
@@ -79,7 +87,8 @@ mod tests {
         assert_eq!(seen("cd", 20), 20, "it was damaged");
     }
 
-    /// Two changes at once would cut off a member that was away meanwhile from both.
+    /// Two simultaneous rotations would disconnect a member that was away at the time from both
+    /// nodes.
     /// Spec: SEC-15.
     #[test]
     fn members_change_their_keys_one_after_the_other() {
@@ -89,7 +98,7 @@ mod tests {
         assert!(!is_due(86_399, 365, 0) && is_due(86_400, 365, 0), "days were meant");
     }
 
-    /// A saved state from before would not be believed.
+    /// A snapshot saved before the rotation would no longer be trusted.
     /// Spec: SEC-15.
     #[actix::test]
     async fn no_key_changes_by_itself_unless_the_configuration_says_so() {
@@ -100,7 +109,8 @@ mod tests {
         assert!(!node.dir.path().join("state").join(NOTE).exists());
     }
 
-    /// Each look would draw another one, and a member that was away for a minute could talk to no other. Rule SEC-15.
+    /// Otherwise every check would generate a new key, and a member that was away for a minute
+    /// could not communicate with any other. Rule SEC-15.
     #[actix::test]
     async fn a_key_is_replaced_only_when_it_is_old() {
         let node = MadeUp::new("");

@@ -1,5 +1,6 @@
-//! The dynamic configuration in a file beside the data, where Patroni keeps its own copy: whoever goes back
-//! to Patroni finds the present values. Surus itself never takes anything over from it.
+//! Saves the dynamic configuration to the file in the data directory where Patroni keeps its copy,
+//! so that a migration back to Patroni finds the current values. Surus never takes any settings
+//! from this file.
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
@@ -7,10 +8,10 @@ use surus_pure::problem::Problem;
 /// Name of the file in the data directory.
 pub const CACHE: &str = "patroni.dynamic.json";
 
-/// Writes the configuration of the log, where there is data.
+/// Writes the replicated configuration if the data directory contains a cluster.
 ///
 /// # Errors
-/// The file cannot be written.
+/// Returns an error if the file cannot be written.
 pub async fn keep(context: &NodeContext) -> Result<(), Problem> {
     let Some(config) = context.view().cluster.config.clone() else { return Ok(()) };
     let server = context.server()?;
@@ -30,7 +31,7 @@ mod tests {
     use super::*;
     use crate::node::testing::MadeUp;
 
-    /// An empty directory has to stay one: a copy is made there.
+    /// An empty data directory must stay empty, because a base backup will be written into it.
     #[actix::test]
     async fn the_copy_for_patroni_lies_beside_data_alone() {
         let node = MadeUp::new("");

@@ -1,4 +1,5 @@
-//! Checks that the disk has room for a repair. A refusal changes nothing; the flow asks again.
+//! Checks that there is enough free disk space for a repair. A failed check changes nothing, and
+//! the flow retries.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -15,10 +16,11 @@ use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
-/// Checks the room for a copy of this source. Present data that is removed for it counts as free.
+/// Checks the free space for a base backup of `source`. Existing data that will be removed counts
+/// as free.
 ///
 /// # Errors
-/// The room does not suffice; the sentence names what may be removed.
+/// Returns an error if there is not enough space. The message lists what can be removed.
 pub async fn for_copy(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -36,9 +38,9 @@ pub async fn for_copy(
     })
 }
 
-/// Returns true if a new copy must not replace the content of the data directory, which is then
-/// moved aside (promise P4). That content is the result of a failed pg_rewind, a restored backup, a
-/// cluster that the operator put there, or the rest of an interrupted move.
+/// Returns true if a new base backup must not replace the contents of the data directory, which are
+/// then moved aside (P4). Such contents are the result of a failed pg_rewind, a restored backup, a
+/// cluster that the operator put there, or the remainder of an interrupted move.
 pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
     if server.is_partly_moved()? {
         return Ok(true);
@@ -52,11 +54,11 @@ pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bo
         || server.holds_other_data()?)
 }
 
-/// Checks that a rejoining node has the minimum of free disk space for pg_rewind. The exact
+/// Checks that a rejoining node has the minimum free disk space for pg_rewind. The exact
 /// requirement is checked immediately before pg_rewind runs.
 ///
 /// # Errors
-/// The room does not suffice; the sentence names what may be removed.
+/// Returns an error if there is not enough space. The message lists what can be removed.
 pub async fn for_rewind(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let rejoins = context.seen.borrow().phase() == Phase::Rejoining;
     if !rejoins || context.settings().use_pg_rewind != Some(true) {
@@ -65,11 +67,11 @@ pub async fn for_rewind(context: &NodeContext, server: &Server) -> Result<(), Pr
     server.has_room(None, false).await
 }
 
-/// Makes room for the source's WAL on the disk of pg_wal while a node rejoins whose WAL has gone another way: it may
-/// have been full of WAL that is not read again.
+/// Frees space for the source's WAL on the file system of pg_wal when a node with diverged WAL
+/// rejoins. The disk may be full of WAL that will never be read again.
 ///
 /// # Errors
-/// The room does not suffice all the same; the sentence names what may be removed.
+/// Returns an error if there is still not enough space. The message lists what can be removed.
 pub async fn for_wal(
     context: &NodeContext,
     server: &Server,
@@ -110,8 +112,8 @@ pub(crate) async fn for_rewind_from(
     let files = match listed {
         Ok(files) => files,
         Err(refusal) if refusal.is_transient() => return Err(refusal.into()),
-        // pg_rewind needs the same login and functions, and fails before its first change without
-        // them. Waiting would prevent the new copy that follows such a failure.
+        // pg_rewind needs the same login and functions, and without them it fails before its first
+        // change. Waiting would prevent the base backup that follows such a failure.
         Err(refusal) => {
             let problem = Problem::from(refusal);
             tracing::warn!(%problem, "could not calculate the disk space that pg_rewind needs");
@@ -137,17 +139,18 @@ fn classify(problem: Problem) -> Refusal {
     }
 }
 
-/// Checks the room for a new copy beside the data that is about to be moved aside.
+/// Checks the free space for a new base backup in addition to the data that is about to be moved
+/// aside.
 ///
 /// # Errors
-/// The room does not suffice; the sentence names what may be removed.
+/// Returns an error if there is not enough space. The message lists what can be removed.
 pub async fn beside(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let source = context.flows.borrow().upstream_in_use().flatten();
     server.has_room(size(context, source.as_ref()).await, false).await
 }
 
-/// Size of the source in bytes; `None`: unknown, as for a remote cluster, which may not know our
-/// superuser.
+/// Returns the size of the source in bytes, or `None` if it is unknown. A remote cluster is not
+/// queried, because it may not have this cluster's superuser.
 async fn size(context: &NodeContext, source: Option<&Source>) -> Option<u64> {
     let source = source.filter(|source| !source.is_remote())?;
     size_of(&source::superuser_at(&context.postgresql().ok()?, source)).await
@@ -165,13 +168,14 @@ mod tests {
     const LOGINS: &str = "  authentication: {superuser: {username: boss, sslmode: disable}, \
         replication: {username: rep}}\n";
 
-    /// The member n2, whose PostgreSQL gives this answer to each question.
+    /// Returns a member n2 whose PostgreSQL answers every query with `size`.
     async fn answers(size: u64) -> Source {
         let to = answering(move |_| vec![size.to_string()]).await;
         Source { member: "n2".into(), host: to.host, port: to.port, slot: None }
     }
 
-    /// The old data would be moved aside, and the next copy fill the disk for hours.
+    /// Otherwise the old data would be moved aside, and the next base backup would spend hours
+    /// filling the disk.
     #[actix::test]
     async fn a_copy_beside_the_old_data_needs_the_size_of_its_source() {
         let node = MadeUp::new(LOGINS);
@@ -182,7 +186,8 @@ mod tests {
         assert!(refused.says("1064 MB are needed"), "{refused}");
     }
 
-    /// A power cut takes PostgreSQL's notes of it, and no other node archives it: there would be a gap for ever.
+    /// A power failure can lose PostgreSQL's archive status files, and no other node archives this
+    /// WAL, so removing it would leave a permanent gap.
     #[actix::test]
     async fn no_room_is_made_by_wal_that_is_not_archived() {
         let archive = "  parameters: {archive_mode: 'on', archive_command: 'true'}\n";

@@ -1,5 +1,6 @@
-//! The replica methods by which this node was copied, for the `doctor` of all members: one that was not tried for long
-//! may fail when it is needed. They stand in a file, which outlives the daemon.
+//! Records the replica methods that have built this node, for `doctor` on all members. A method
+//! that has not been used for a long time may fail when it is needed. The record is stored in a
+//! file so that it survives a daemon restart.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -9,10 +10,10 @@ use crate::os::private_file;
 use surus_pure::problem::{Problem, ResultExt};
 
 const FILE: &str = "tried-methods.json";
-/// Time in s for which a copy proves its method: 30 days.
+/// How long a successful build counts as a test of its method, in seconds (30 days).
 const PROVES_S: u64 = 30 * 86_400;
 
-/// The second since 1970 at which the last copy by each was in service.
+/// For each method, the Unix time at which the last replica that it built was in service.
 #[derive(Default)]
 pub struct TriedMethods {
     file: PathBuf,
@@ -20,7 +21,7 @@ pub struct TriedMethods {
 }
 
 impl TriedMethods {
-    /// Those that earlier lives have noted in this directory.
+    /// Loads the record that earlier daemon runs left in `state_dir`.
     pub fn load(state_dir: &Path) -> TriedMethods {
         let file = state_dir.join(FILE);
         let last = read(&file).unwrap_or_else(|problem| {
@@ -30,7 +31,7 @@ impl TriedMethods {
         TriedMethods { file, last }
     }
 
-    /// A copy by this method is in service.
+    /// Records that a replica built by `method` is in service.
     pub fn note(&mut self, method: &str, now_s: u64) {
         self.last.insert(method.to_owned(), now_s);
         if let Err(error) = private_file::write_for_good(&self.file, &json!(self.last).to_string())
@@ -40,7 +41,7 @@ impl TriedMethods {
         }
     }
 
-    /// The names of those that were tried within the last 30 days.
+    /// Returns the names of the methods that were used within the last 30 days.
     pub fn lately(&self, now_s: u64) -> Vec<String> {
         let young = self.last.iter().filter(|(_, at_s)| now_s < **at_s + PROVES_S);
         young.map(|(method, _)| method.clone()).collect()

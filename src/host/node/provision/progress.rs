@@ -1,4 +1,4 @@
-//! Progress of the copy that is being made here, as REST shows it.
+//! Tracks the progress of the local replica build for the REST API.
 use crate::node::NodeContext;
 use crate::node::state::local::CopyOutput;
 use crate::os::clock;
@@ -7,11 +7,11 @@ use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::flow::replica_build::{ReplicaBuild, State};
 use surus_pure::machine::Flow;
 
-/// Number of lines of a method's output that are shown.
+/// Number of output lines of a replica method that are shown.
 const LINES_SHOWN: usize = 5;
 const LINE_CHARS_MAX: usize = 300;
 
-/// Takes over a report of the running copy.
+/// Records a progress report or an output line of the running replica method.
 pub fn note(context: &NodeContext, news: News) {
     match news {
         News::Bytes(seen) => {
@@ -28,7 +28,7 @@ pub fn note(context: &NodeContext, news: News) {
     }
 }
 
-/// Progress of the running build; `None`: none runs.
+/// Returns the progress of the running build, or `None` if no build is running.
 pub fn progress(context: &NodeContext) -> Option<BuildProgress> {
     let flows = context.flows.borrow();
     let (state, known) = flows.running_build()?;
@@ -40,7 +40,7 @@ pub fn progress(context: &NodeContext) -> Option<BuildProgress> {
     Some(progress)
 }
 
-/// The copy is in service: the method that made it works.
+/// Records that the build's method works, because the replica that it created is now in service.
 pub fn note_service(context: &NodeContext) {
     let flows = context.flows.borrow();
     let build = flows.running_build().map(|(_, build)| build);
@@ -49,7 +49,7 @@ pub fn note_service(context: &NodeContext) {
     }
 }
 
-/// Adds what the copying program reports to the progress of a build in this state.
+/// Adds the replica method's output and byte counts to the progress of a build in `state`.
 fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
     progress.last_lines = live.lines.clone();
     if matches!(state, State::Waiting | State::Leaderless | State::BackingOff) {
@@ -97,8 +97,8 @@ mod tests {
         assert_eq!(shown(State::BackingOff, 100, 1100, ""), (0, None, false));
     }
 
-    /// It waits for the next attempt while it backs off, or for the next start; any other state has a
-    /// limit at most.
+    /// A build waits for its next attempt only while backing off or waiting to start. In any other
+    /// state the timer is a timeout.
     #[actix::test]
     async fn the_next_attempt_of_a_build_is_told_in_seconds() {
         let next_attempt_s = |state: &str| {
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(next_attempt_s("waiting_to_start"), Some(9));
     }
 
-    /// A machine of this flow in this state.
+    /// Returns a machine of flow `F` in the given state.
     fn at<F: Flow>(state: &str, knowledge: F) -> Machine<F> {
         let record = Machine::start(knowledge).1.record;
         Machine::resume(Record { to: state.into(), ..record }).0

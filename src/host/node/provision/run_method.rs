@@ -1,4 +1,4 @@
-//! One run of pg_basebackup, or of a tool of the operator's, with its progress.
+//! Runs pg_basebackup or a custom replica method and reports its progress.
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -16,16 +16,17 @@ use crate::postgres::provision::progress::{CopyProgress, Meter, News};
 use surus_pure::config::ReplicaMethod;
 use surus_pure::problem::{Problem, problem};
 
-/// Time without a further byte after which pg_basebackup counts as hung; it reports every second.
+/// Time without new data after which pg_basebackup is considered hung. It reports progress every
+/// second.
 const STALL: Duration = Duration::from_secs(600);
-/// Pause between two measurements of a custom method's copy; at least ten times the duration of
-/// one.
+/// Minimum interval between size measurements of a custom method's data. The actual interval is at
+/// least ten times the duration of a measurement.
 const DISK_LOOK: Duration = Duration::from_secs(1);
 
 /// Runs pg_basebackup.
 ///
 /// # Errors
-/// It failed, or hangs.
+/// Returns an error if pg_basebackup fails or hangs.
 pub async fn basebackup(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -51,15 +52,16 @@ pub async fn basebackup(
     }
 }
 
-/// The last byte that a copy got: their number then, and the time.
+/// The most recent progress of a base backup: the byte count and the time at which it was reached.
 struct LastByte {
     bytes_done: u64,
     at: Instant,
 }
 
 impl LastByte {
-    /// Takes account of a report; true when the copy hangs. Before the first byte its source writes a checkpoint, after
-    /// the last one every file is flushed: both may take hours.
+    /// Records a progress report and returns true if the base backup has stalled. The timeout does
+    /// not apply before the first byte, while the source writes a checkpoint, or after the last
+    /// byte, while all files are flushed. Both can take hours.
     fn is_too_old(&mut self, seen: &CopyProgress, now: Instant) -> bool {
         if seen.bytes_done != self.bytes_done {
             *self = LastByte { bytes_done: seen.bytes_done, at: now };
@@ -69,10 +71,10 @@ impl LastByte {
     }
 }
 
-/// Runs the operator's tool.
+/// Runs a custom replica method.
 ///
 /// # Errors
-/// It failed.
+/// Returns an error if the method fails.
 pub async fn run_method(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -102,7 +104,7 @@ pub async fn run_method(
     }
 }
 
-/// Reports the size of the copy on the disk, and the method's output, until it is dropped.
+/// Reports the size of the data directory and the method's output until the future is dropped.
 async fn weigh(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -140,7 +142,8 @@ mod tests {
         assert!(!hangs(0, false, STALL * 20), "the source writes a checkpoint");
     }
 
-    /// Each copy of a large cluster would be given up after ten minutes, and begun anew.
+    /// Otherwise every base backup of a large cluster would be aborted after ten minutes and
+    /// restarted.
     #[test]
     fn a_copy_goes_on_for_as_long_as_bytes_come() {
         let begun = Instant::now();

@@ -1,5 +1,5 @@
-//! The permanent logical slots of a node: made on the leader, copied to the replicas, and never
-//! passed on to a consumer that would miss changes.
+//! Manages a node's permanent logical slots. They are created on the leader and copied to the
+//! replicas, and a copy is never offered to a consumer that would miss changes.
 mod promotion;
 mod restart;
 pub(crate) mod synchronization;
@@ -28,35 +28,37 @@ use surus_pure::problem::{Problem, ResultExt};
 pub use promotion::{drop_unready, lead_on};
 pub use surus_pure::cluster::slots::logical::wanted;
 
-/// File in the state directory with what this node remembers of the slots.
+/// Name of the file in the state directory that stores this node's record of the slots.
 const NOTE: &str = "logical_slots";
-/// SQLSTATEs of a copy that cannot be moved any more: its WAL is gone, or it is in no state to be used.
+/// SQLSTATEs for a slot copy that can no longer be advanced: its WAL has been removed, or it is in
+/// an unusable state.
 const USELESS: [&str; 2] = ["58P01", "55000"];
 
-/// Notes of the housekeeping on the logical slots.
+/// Housekeeping state for the logical slots.
 #[derive(Default)]
 pub struct Upkeep {
-    /// The slots as remembered; `None`: not read yet.
+    /// The cached slot record; `None` if not read yet.
     known: Option<Known>,
-    /// True while the file does not hold that: it could not be written.
+    /// True while the state file is out of date because it could not be written.
     is_unwritten: bool,
-    /// True while a task sees to the slots.
+    /// True while a task is maintaining the slots.
     is_busy: bool,
-    /// The restarts by which copies take effect here.
+    /// The restarts that make slot copies take effect on this node.
     restarts: Restarts,
 }
 
-/// Number of permanent logical slots whose consumers could go on here.
+/// Returns the number of permanent logical slots whose consumers could resume on this node.
 pub fn count_ready(context: &NodeContext) -> usize {
     let wanted = wanted(&context.dynamic());
     let known = if wanted.is_empty() { None } else { known(context).ok() };
     known.map_or(0, |known| known.count_ready(&wanted))
 }
 
-/// What this node remembers of the slots.
+/// Returns this node's record of the slots.
 ///
 /// # Errors
-/// The note cannot be read: whether a copy is ready is not known, and nothing may follow from that.
+/// Returns an error if the state file cannot be read. The readiness of the copies is then unknown,
+/// and no decision may be based on it.
 pub fn known(context: &NodeContext) -> Result<Known, Problem> {
     if let Some(known) = &context.seen.borrow().upkeep.logical.known {
         return Ok(known.clone());
@@ -72,7 +74,7 @@ pub fn known(context: &NodeContext) -> Result<Known, Problem> {
     Ok(known)
 }
 
-/// Stores what has changed, or could not be stored the last time.
+/// Stores the slot record if it has changed or the last write failed.
 async fn remember(context: &NodeContext, server: &Server, now: Known) -> Result<(), Problem> {
     if known(context)? == now && !context.seen.borrow().upkeep.logical.is_unwritten {
         return Ok(());
@@ -89,7 +91,7 @@ async fn remember(context: &NodeContext, server: &Server, now: Known) -> Result<
     Ok(())
 }
 
-/// This node has led, and is about to start as a standby.
+/// Marks the slots as not ready when a former leader is about to start as a standby.
 pub async fn follow_on(context: &NodeContext, server: &Server) {
     let followed = async {
         let mut known = known(context)?;
@@ -101,8 +103,8 @@ pub async fn follow_on(context: &NodeContext, server: &Server) {
     }
 }
 
-/// Sees to the logical slots, with the housekeeping, in a task of its own: PostgreSQL may take long
-/// to make or move one.
+/// Maintains the logical slots. Called by housekeeping; runs in a separate task, because PostgreSQL
+/// may take a long time to create or advance a slot.
 pub fn keep_logical_slots(context: &Rc<NodeContext>) {
     let idle = wanted(&context.dynamic()).is_empty()
         && known(context) == Ok(Known::default())
@@ -153,7 +155,7 @@ async fn lead(
     sql: &SqlFacts,
 ) -> Result<(), Problem> {
     let known = judge(context, server, wanted, sql).await?;
-    // One that cannot be made keeps none of the others waiting.
+    // A slot that cannot be created must not block the remaining slots.
     let mut refused = Vec::new();
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
         match server.create_logical_slot(name, decoding).await {
@@ -219,8 +221,8 @@ fn is_useless(refusal: &str) -> bool {
     sqlstate(refusal).is_some_and(|code| USELESS.contains(&code))
 }
 
-/// Drops this replica's copy of a slot. It is not ready from then on, and not only from the next look on: until
-/// another copy is there, a replica that has one goes first.
+/// Drops this replica's copy of a slot. The slot is marked as not ready immediately, not at the
+/// next check, so that a replica with a ready copy is preferred until a new copy exists.
 async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
     let mut known = known(context)?;
     known.drop_copy(name);
@@ -230,7 +232,8 @@ async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result
     remember(context, server, known).await
 }
 
-/// Reads the slot's state from the leader, for the next start; false while the WAL is missing here.
+/// Fetches the slot's state from the leader and stages it for the next start. Returns false while
+/// this node lacks the required WAL.
 async fn stage(context: &NodeContext, server: &Server, name: &str) -> Result<bool, Problem> {
     let view = context.view();
     let leader = view.cluster.leader().and_then(|leader| view.cluster.member_named(leader));
@@ -239,8 +242,8 @@ async fn stage(context: &NodeContext, server: &Server, name: &str) -> Result<boo
     server.stage_slot(&source::superuser_at(&context.postgresql()?, &source), name).await
 }
 
-/// Puts copied slots into place before a start as a standby, where `files` allow PostgreSQL to start
-/// with them. A failure costs the slots, not the start.
+/// Installs the staged slots before a start as a standby, if PostgreSQL can start with them under
+/// `files`. A failure loses the slots but does not prevent the start.
 pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) {
     let setting = |name: &str| {
         let found = files.arguments.iter().find_map(|all| all.strip_prefix(&format!("--{name}=")));

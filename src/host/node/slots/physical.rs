@@ -1,4 +1,4 @@
-//! Sees to the physical replication slots of a node.
+//! Maintains a node's physical replication slots.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -8,7 +8,7 @@ use crate::os::clock;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::node::slots::{Node, Slots};
 
-/// Creates, moves and drops the slots of this node, with the housekeeping.
+/// Creates, advances and drops this node's slots. Called by housekeeping.
 pub async fn keep_slots(context: &Rc<NodeContext>) {
     if context.settings().use_slots == Some(false) {
         return;
@@ -49,11 +49,12 @@ pub async fn keep_slots(context: &Rc<NodeContext>) {
     }
 }
 
-/// Slots that are to be dropped: idle ones, and those that have been unclaimed for `member_slots_ttl`.
-/// It warns of these at first, at half of their time, and with the WAL that they have held.
+/// Returns the slots to drop: idle slots, and slots that have been unclaimed for
+/// `member_slots_ttl`. Warns about an unclaimed slot when it is first detected, halfway through
+/// that time, and when it is dropped, then with the amount of WAL that it retained.
 fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> {
     let dynamic = context.dynamic();
-    // Where that is not known no logical slot is dropped.
+    // If the record is unreadable, no logical slot is dropped.
     let made = logical::known(context).unwrap_or_default();
     let mut seen = context.seen.borrow_mut();
     let now = clock::now();
@@ -96,7 +97,7 @@ mod tests {
     use surus_pure::cluster::state::Pause;
     use surus_pure::postgres::wal::lsn::Lsn;
 
-    /// The operator sees to them alone.
+    /// The operator manages the slots.
     #[actix::test]
     async fn without_use_slots_no_slot_is_looked_at() {
         let looks = async |use_slots: bool| {
@@ -111,8 +112,9 @@ mod tests {
         assert!(looks(true).await && !looks(false).await);
     }
 
-    /// The slot of a member that is gone holds WAL until the disk is full. A consumer of the operator's that is away
-    /// could not go on without its own, and in a pause none is dropped (PA-43).
+    /// The slot of a lost member retains WAL until the disk is full. An operator's consumer that is
+    /// temporarily away could not resume without its slot, and no slot is dropped during a pause
+    /// (PA-43).
     #[actix::test]
     async fn the_time_runs_for_slots_of_silent_members_alone() {
         let runs = async |name: &str, physical: bool, pause: Option<Pause>| {
@@ -130,7 +132,7 @@ mod tests {
         assert!(!runs("theirs", false, None).await, "`slots` never had it made");
     }
 
-    /// It holds WAL that no client needs.
+    /// The slot retains WAL that no client needs.
     #[actix::test]
     async fn an_unclaimed_slot_is_dropped_when_its_time_is_over() {
         let node = MadeUp::new("");
@@ -147,14 +149,14 @@ mod tests {
         assert_eq!(to_drop(&node.context, &slots, &sql)[0], "n3", "n3 streams from another one");
     }
 
-    /// The other members go by the facts: until the next poll they would count on slots that are gone.
+    /// The other members rely on the facts, and would count on dropped slots until the next poll.
     #[actix::test]
     async fn facts_are_renewed_once_slots_have_changed() {
         let node = MadeUp::new("");
         node.lease(1);
         node.hear(Facts { raft_id: 2, ..Facts::default() });
         node.context.dynamic.send_modify(|all| Arc::make_mut(all).member_slots_ttl_ms = 0);
-        // It answers each statement with a row, as one that has changed something.
+        // The fake server returns a row for every statement, as if it had changed something.
         node.runs_at(telling(false, 1).await);
         let are_renewed = async |present: &[&str]| {
             let slot = |name: &str| Slot { name: name.into(), physical: true, ..Slot::default() };

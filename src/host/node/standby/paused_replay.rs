@@ -1,12 +1,14 @@
-//! A standby whose replay stands still because the primary was given larger settings than its own.
+//! Handles a standby whose replay has paused because the primary's settings were raised above the
+//! standby's.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::problem::Problem;
 
-/// Lets such a standby end, as PostgreSQL before 14 did by itself: it is started again with the
-/// settings of its control file. Replay that an operator has paused stays so.
+/// Resumes replay so that such a standby shuts down, as it did automatically before PostgreSQL 14.
+/// It is then restarted with the settings from its control file. Replay that an operator has paused
+/// stays paused.
 pub async fn keep_replaying(context: &Rc<NodeContext>) {
     let stands = {
         let seen = context.seen.borrow();
@@ -60,7 +62,7 @@ mod tests {
         assert!(!is_lower("off", "on"));
     }
 
-    /// PostgreSQL is asked for the reason, and does not answer here.
+    /// PostgreSQL is queried for the reason, which fails in this test.
     #[actix::test]
     async fn only_a_standby_whose_replay_stands_is_asked_why() {
         let node = MadeUp::new("");

@@ -1,7 +1,8 @@
-//! A restore_command that hangs while a standby starts. PostgreSQL asks the archive first, also for WAL that lies
-//! in pg_wal or that the leader would send, and accepts no connection meanwhile: such a standby neither follows nor
-//! can be chosen to lead. Nor can one whose restore_command is ended by a signal, as by `timeout -s KILL`: PostgreSQL
-//! ends with it, at each start.
+//! Handles a restore_command that hangs while a standby starts. PostgreSQL tries the archive first,
+//! even for WAL that is in pg_wal or that the leader would send, and accepts no connections in the
+//! meantime. Such a standby can neither follow nor be elected leader. The same applies if
+//! restore_command is killed by a signal, as with `timeout -s KILL`, because PostgreSQL then exits
+//! at every start.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,24 +18,26 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::Problem;
 
-/// Limit for a server to replay its WAL before it accepts connections.
+/// Timeout for a server to replay its WAL before it accepts connections.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Longest run of restore_command where there is an upstream.
+/// Timeout for one run of restore_command when there is an upstream.
 const RESTORE_MAX: Duration = Duration::from_secs(20);
-/// The same without a leader, or after a restart that was ordered because it hung.
+/// Timeout for one run of restore_command without a leader, or after a restart that was requested
+/// because the command hung.
 const URGENT_RESTORE_MAX: Duration = Duration::from_secs(5);
-/// Time without the archive in which nothing is replayed; a standby that does not stream by then may need what only
-/// the archive has.
+/// Maximum time without replay progress while the archive is disabled. A standby that is not
+/// streaming by then may need WAL that only the archive has.
 const WITHOUT_MAX: Duration = Duration::from_secs(60);
-/// Pause between two looks whether it streams.
+/// Interval between checks whether the standby is streaming.
 const STEP: Duration = Duration::from_millis(500);
 
-/// Starts PostgreSQL with these files, and waits until it is `ready`. `standby`: `None` for a primary, else the
-/// upstream, if there is one. A standby whose restore_command hangs, or may have ended PostgreSQL, is started again
-/// without, and the housekeeping gives the command back later. True when the files are in force as they are.
+/// Starts PostgreSQL with `files` and waits until it is `ready`. `standby` is `None` for a primary;
+/// for a standby it holds the upstream, if there is one. If a standby's restore_command hangs or
+/// may have caused PostgreSQL to exit, the standby is restarted without it, and housekeeping
+/// restores the command later. Returns true if the files are in effect unmodified.
 ///
 /// # Errors
-/// PostgreSQL ended, or could not be stopped.
+/// Returns an error if PostgreSQL exited or could not be stopped.
 pub async fn start(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -72,18 +75,20 @@ pub async fn start(
     server.start(&without, RECOVERY_MAX, ready).await.map(|_| false)
 }
 
-/// Notes that the server which is started now has no restore_command, and sees to it that it gets it back.
+/// Records that the server is about to start without restore_command, and spawns the task that
+/// re-enables the command.
 fn go_without(context: &Rc<NodeContext>) {
     let giving_back = actix::spawn(give_back(context.clone()));
     let mut seen = context.seen.borrow_mut();
-    // Else the next change of the upstream, or the housekeeping, would give it back at once.
+    // Otherwise the next upstream change or housekeeping pass would re-enable the command
+    // immediately.
     seen.settings.lacks_archive = true;
     seen.versions.applied = seen.versions.dynamic;
     seen.settings.giving_back = Some(giving_back.abort_handle());
 }
 
-/// The server that went without its restore_command has ended: the next one is started with it, and nothing is given
-/// back to that before its own time.
+/// Resets the state after the server that ran without restore_command has exited. The next server
+/// starts with the command, and the old task must not re-enable it prematurely for that server.
 pub fn forget(context: &NodeContext) {
     let mut seen = context.seen.borrow_mut();
     seen.settings.lacks_archive = false;
@@ -92,8 +97,8 @@ pub fn forget(context: &NodeContext) {
     giving_back.into_iter().for_each(|task| task.abort());
 }
 
-/// Limit for one run of restore_command; `None`: there is none, or it is waited for, as it may have WAL that no
-/// member has.
+/// Returns the timeout for one run of restore_command. Returns `None` if there is no command, or if
+/// it must be waited for because the archive may have WAL that no member has.
 async fn patience(
     context: &NodeContext,
     server: &Server,
@@ -101,9 +106,9 @@ async fn patience(
     has_upstream: bool,
 ) -> Result<Option<Duration>, Problem> {
     let conf = files.postgresql_conf.as_deref().unwrap_or_default();
-    // Where ours says nothing of it, a file that it includes may set one.
+    // If Surus's file does not set the command, an included file may set it.
     let has_none = setting_in(conf, "restore_command").is_some_and(|command| command.is_empty());
-    // A copy that was made without a leader may have been restored from there.
+    // A replica that was built without a leader may have been restored from the archive.
     let is_restored = !has_upstream && context.seen.borrow().phase() == Phase::Building;
     if has_none || is_restored || !may_leave_archive(context) {
         return Ok(None);
@@ -121,7 +126,8 @@ async fn patience(
     Ok(Some(if is_urgent { URGENT_RESTORE_MAX } else { RESTORE_MAX }))
 }
 
-/// Has the housekeeping write the usual files once this standby follows and streams, or after a while.
+/// Makes housekeeping write the normal files again once this standby is following and streaming, or
+/// after replay has stalled.
 async fn give_back(context: Rc<NodeContext>) {
     let mut stand_still = StandStill::default();
     while context.seen.borrow().phase() != Phase::Following || !streams(&context) {
@@ -136,24 +142,26 @@ async fn give_back(context: Rc<NodeContext>) {
     context.wake.cycle.notify_one();
 }
 
-/// The activity of recovery by itself; `None`: it is not seen, or the upstream sends what is replayed.
+/// Returns what recovery is doing without an upstream, or `None` if that is unknown or the standby
+/// is streaming.
 async fn replays(context: &NodeContext) -> Option<String> {
     let server = context.server().ok().filter(|_| !streams(context))?;
     server.startup_doing().await
 }
 
-/// The time in which recovery begins no other segment. PostgreSQL may start for minutes with what lies in pg_wal: it
-/// would have the command back before it asks the upstream, and wait for it again.
+/// Measures the time in which recovery starts no new segment. Startup may spend minutes replaying
+/// pg_wal. With a fixed timeout, PostgreSQL would get the command back before it contacts the
+/// upstream, and would block on it again.
 #[derive(Default)]
 struct StandStill {
-    /// The activity of recovery at the last poll.
+    /// The recovery activity at the last poll.
     doing: Option<String>,
-    /// Polls since it changed.
+    /// Number of polls since the activity changed.
     polls: u32,
 }
 
 impl StandStill {
-    /// Takes account of a poll; true once nothing has changed for [`WITHOUT_MAX`].
+    /// Records a poll and returns true once nothing has changed for [`STALL_WITHOUT_ARCHIVE_MAX`].
     fn is_over(&mut self, doing: Option<String>) -> bool {
         if doing != self.doing {
             *self = StandStill { doing, polls: 0 };
@@ -175,7 +183,8 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
 
-    /// A standby cluster may have its newest WAL there alone; so may a copy that was made without a leader.
+    /// A standby cluster's newest WAL may exist only in the archive. The same applies to a replica
+    /// that was built without a leader.
     #[actix::test]
     async fn an_archive_is_left_only_where_the_members_have_all_wal() {
         let node = MadeUp::new("");
@@ -205,7 +214,8 @@ mod tests {
         assert_eq!(limit("fetch %f %p", true).await, None, "the site that it followed has some");
     }
 
-    /// An operator who follows the advice is spared the restarts. It named 60 s once, and they came after 30.
+    /// An operator who follows the advice avoids the restarts, so the advised timeout must expire
+    /// before Surus's own.
     #[test]
     fn the_advised_limit_ends_a_restore_command_before_a_restart() {
         assert!(Duration::from_secs(ADVISED_LIMIT_S) < RESTORE_MAX);
@@ -215,7 +225,7 @@ mod tests {
         assert!(page.contains(&format!("`timeout {ADVISED_LIMIT_S}`")));
     }
 
-    /// It would have the command back only with the next start, and may need it before.
+    /// The server would get the command back only at its next start, and may need it earlier.
     #[actix::test]
     async fn an_archive_is_not_left_where_no_reload_gives_it_back() {
         let node = MadeUp::new("");
@@ -228,7 +238,8 @@ mod tests {
         assert_eq!(alone, Ok(Some(URGENT_RESTORE_MAX)), "no member could lead");
     }
 
-    /// The next server may wait for the archive as well, and would have the command back before it streams.
+    /// The next server may also block on the archive, and would get the command back before it
+    /// streams.
     #[actix::test]
     async fn the_command_does_not_come_back_to_the_next_server() {
         let node = MadeUp::new("");
@@ -248,7 +259,8 @@ mod tests {
         assert!(!comes_back(true).await && comes_back(false).await);
     }
 
-    /// A start that took longer than a minute had the command back before it was over.
+    /// Otherwise a start that takes longer than a minute would get the command back before it
+    /// finishes.
     #[test]
     fn the_time_without_an_archive_begins_after_the_last_replay() {
         let polls = WITHOUT_MAX.as_millis() as u32 / STEP.as_millis() as u32;

@@ -1,4 +1,4 @@
-//! Connections to another server: connection strings, password files, a superuser's connection.
+//! Connects to other servers: connection strings, password files and superuser connections.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::{pgpass, user_conninfo};
 use surus_pure::problem::Problem;
 
-/// Limit for a login at the source of a pg_rewind, which itself has none: the source may ask an LDAP server first.
+/// Login timeout for the source of a pg_rewind, which has no timeout of its own. The source may
+/// have to query an LDAP server first.
 const LOGIN_MAX: Duration = Duration::from_secs(10);
 
-/// Passfile lines for streaming from, and rewinding against, one source.
+/// Returns the passfile lines for streaming from and rewinding against `source`.
 pub fn passfile(config: &Postgresql, source: &Source) -> String {
     let address = HostPort { host: source.host.clone(), port: source.port };
     let password = superuser_at(config, source).password;
@@ -26,10 +27,11 @@ pub fn passfile(config: &Postgresql, source: &Source) -> String {
     [&config.replication, rewind, &superuser].map(|user| pgpass(user, &address)).concat()
 }
 
-/// Connection to the source as the replication user, with the password lines of all users.
+/// Returns the connection to `source` as the replication user, with the passfile lines of all
+/// users.
 ///
 /// # Errors
-/// On a witness, or where the binaries' version cannot be read.
+/// Returns an error on a witness, or if the version of the binaries cannot be read.
 pub async fn replication_remote(
     context: &Rc<NodeContext>,
     source: &Source,
@@ -44,8 +46,8 @@ pub async fn replication_remote(
     })
 }
 
-/// Connection to another member as superuser, with what PostgreSQL's account keeps for it at home where the
-/// configuration has nothing.
+/// Returns a superuser connection to another member. Values that the configuration omits come from
+/// the home directory of PostgreSQL's OS user.
 pub fn superuser_at(own: &Postgresql, source: &Source) -> Connection {
     login_at(own, &own.superuser, source)
 }
@@ -64,8 +66,8 @@ fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
     with_home_files(account.as_ref(), connection)
 }
 
-/// The reason for which pg_rewind would get no connection to the source for now: it is gone, or full. A login that it
-/// refuses for good is none.
+/// Returns the reason why pg_rewind temporarily could not connect to the source, which is down or
+/// out of connections. A permanently rejected login returns `None`.
 pub async fn transient_refusal(own: &Postgresql, source: &Source) -> Option<Problem> {
     let opened = rewind_session(own, source).await;
     opened.err().filter(Refusal::is_transient).map(Problem::from)
@@ -104,7 +106,7 @@ mod tests {
         assert_eq!(passfile(&own, &source), ["rep", "rewinder", "boss"].map(line).concat());
     }
 
-    /// The rewind was put off each time, and this node never followed again.
+    /// Otherwise the rewind would be postponed every time, and this node would never follow again.
     #[actix::test]
     async fn a_source_whose_logins_are_slow_refuses_none() {
         let (listener, to) = listening().await;

@@ -1,5 +1,5 @@
-//! The reason why a replica does not stream. PostgreSQL writes it to its own log alone, where a
-//! refused replication login looks like any other line.
+//! Diagnoses why a replica is not streaming. PostgreSQL writes the reason only to its own log,
+//! where a rejected replication login is easy to miss.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use surus_pure::operation::Source;
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::{Problem, problem};
 
-/// Duration of one run of restore_command from which it is told, and left where that is possible.
+/// Duration after which a run of restore_command is reported as hung and, if possible, bypassed.
 const RESTORE_MAX: Duration = Duration::from_secs(30);
-/// Limit in s that operators are advised to give restore_command: PostgreSQL goes on by itself then, before it would be
-/// restarted.
+/// The restore_command timeout in seconds that operators are advised to set. With it, PostgreSQL
+/// continues on its own before Surus would restart it.
 pub const ADVISED_LIMIT_S: u64 = 15;
 
-/// Logs in at the upstream as the walreceiver does, while this replica does not stream, and warns of
-/// what is refused, and of a restore_command that hangs. Does not wait for the answer.
+/// While this replica is not streaming, logs in to the upstream as the walreceiver does, and warns
+/// about a rejected login or a hanging restore_command. Does not wait for the result.
 pub fn ask_upstream(context: &Rc<NodeContext>) {
     note_streaming(context);
     let Some(source) = silent_upstream(context) else { return };
@@ -34,8 +34,9 @@ pub fn ask_upstream(context: &Rc<NodeContext>) {
     });
 }
 
-/// An archive may be left again once this replica streams. It must do so at two looks in a row: PostgreSQL counts as
-/// streaming for a moment also where the upstream lacks the WAL, twice a second.
+/// Allows the archive to be bypassed again once this replica streams. It must be streaming at two
+/// consecutive checks, because PostgreSQL briefly reports streaming twice per second even if the
+/// upstream lacks the WAL.
 fn note_streaming(context: &NodeContext) {
     let streams = streams(context);
     let upkeep = &mut context.seen.borrow_mut().upkeep;
@@ -43,31 +44,32 @@ fn note_streaming(context: &NodeContext) {
     upkeep.streamed = streams;
 }
 
-/// The member that this replica is to stream from and does not.
+/// Returns the member that this replica should be streaming from but is not.
 fn silent_upstream(context: &NodeContext) -> Option<Source> {
     let source = context.flows.borrow().upstream_in_use().flatten()?;
     let in_recovery = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
     (in_recovery && !streams(context) && !source.is_remote()).then_some(source)
 }
 
-/// True while this replica streams, by the last poll.
+/// Returns true if this replica was streaming at the last poll.
 pub fn streams(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     let state = seen.server.sql.as_ref().and_then(|sql| sql.replication_state.as_deref());
     state == Some("streaming")
 }
 
-/// True where a standby may do without its archive for a while. One that never leads may be kept behind on purpose, by
-/// a restore_command that waits; one that does not stream follows nothing else; and a standby cluster may have its
-/// newest WAL there alone.
+/// Returns true if a standby may temporarily run without its archive. A `nofailover` standby may be
+/// delayed on purpose by a restore_command that waits, a `nostream` standby has no other source,
+/// and a standby cluster's newest WAL may exist only in the archive.
 pub fn may_leave_archive(context: &NodeContext) -> bool {
     let config = context.config();
     let is_meant = config.tags.nofailover() || config.tags.nostream();
     !is_meant && context.dynamic().standby_cluster.is_none()
 }
 
-/// Orders a restart, which goes on without the archive: once until this replica streams again, as only the archive
-/// may have what it lacks. Nothing is restarted in a pause, nor where only another restart would give it back.
+/// Requests a restart that continues without the archive. This happens only once until the replica
+/// streams again, because only the archive may have the missing WAL. Nothing is restarted during a
+/// pause, or if re-enabling the command would require another restart.
 fn leave_archive(context: &NodeContext) {
     let follows = context.seen.borrow().phase() == Phase::Following;
     if !follows || context.dynamic().pause || !may_leave_archive(context) {
@@ -84,11 +86,11 @@ fn leave_archive(context: &NodeContext) {
     }
 }
 
-/// Looks for the reason why nothing comes from `source`. An archive that keeps PostgreSQL waiting for longer than
-/// `at_most` is left, where that is possible.
+/// Determines why no WAL arrives from `source`. An archive that blocks PostgreSQL for longer than
+/// `at_most` is bypassed if possible.
 ///
 /// # Errors
-/// The reason.
+/// Returns the reason as an error.
 async fn find_reason(
     context: &Rc<NodeContext>,
     source: &Source,
@@ -104,11 +106,12 @@ async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem
     context.server()?.probe(&from).await.map(|_| ())
 }
 
-/// Watches recovery until this replica streams, for a while. PostgreSQL goes back to the upstream only when
-/// restore_command has ended, and takes its end by a signal for a reason to end itself.
+/// Watches recovery for a limited time, or until this replica streams. PostgreSQL returns to the
+/// upstream only after restore_command has exited, and shuts down if the command is killed by a
+/// signal.
 ///
 /// # Errors
-/// One run of restore_command takes longer than `at_most`.
+/// Returns an error if one run of restore_command takes longer than `at_most`.
 async fn restores_in_time(context: &NodeContext, at_most: Duration) -> Result<(), Problem> {
     let server = context.server()?;
     let streams = async {
@@ -166,7 +169,8 @@ mod tests {
         assert_eq!(silent(true, None), None, "its leader watches a remote");
     }
 
-    /// It stood still until the archive was back; but only the archive may have what it lacks.
+    /// Otherwise the replica would stall until the archive is back. It is bypassed only once,
+    /// because only the archive may have the missing WAL.
     #[actix::test]
     async fn a_replica_leaves_an_archive_that_hangs_once() {
         let node = MadeUp::new("");
@@ -202,7 +206,8 @@ mod tests {
         }
     }
 
-    /// It was to stay a day behind, and had replayed the mistake within seconds.
+    /// Otherwise a replica that is meant to stay a day behind would replay a mistake within
+    /// seconds.
     #[actix::test]
     async fn a_replica_that_is_kept_behind_keeps_its_archive() {
         for (tags, may_leave) in [("nofailover", false), ("nostream", false), ("nosync", true)] {
@@ -211,7 +216,7 @@ mod tests {
         }
     }
 
-    /// After a change of the leader a replica stood still without a word: its archive hung.
+    /// Otherwise a replica with a hanging archive would stall silently after a leader change.
     #[actix::test]
     async fn a_restore_command_that_hangs_is_told() {
         let node = MadeUp::new("");
@@ -227,7 +232,7 @@ mod tests {
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
         let mut told = Ok(());
-        // On a busy machine the time may be over between two looks.
+        // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {
             if told.is_ok() {
                 told = find_reason(&node.context, &source, Duration::from_secs(1)).await;

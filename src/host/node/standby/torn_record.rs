@@ -12,7 +12,7 @@ use surus_pure::problem::Problem;
 /// Interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Checks the standby periodically until the daemon ends. This is a separate task because it may
+/// Checks the standby periodically until the daemon exits. This is a separate task because it may
 /// wait for the disk.
 pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
     let (mut watch, mut previous) = (ForkWatch::default(), None);

@@ -1,5 +1,5 @@
-//! The values that the flows of one node share: configuration, server, journal, and the ways to
-//! consensus and REST.
+//! State shared by the flows of a node: the configuration, the server, the journal, and handles to
+//! consensus and the REST API.
 mod pending_requests;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -35,75 +35,76 @@ use surus_pure::view::{LocalView, MachineView, Reports, View};
 
 pub use pending_requests::{Asked, RestartReply};
 
-/// The node as its flows and their operations see it.
+/// The node state that flows and their operations can access.
 pub struct NodeContext {
-    /// Raft id of this node.
+    /// Raft ID of this node.
     pub id: RaftId,
-    /// The configuration file, as it was read last.
+    /// The most recently loaded configuration file.
     pub config: Arc<std::sync::RwLock<Arc<Config>>>,
     /// The local PostgreSQL server; `None` on a witness.
     pub server: RefCell<Option<Server>>,
     /// The journal of all flows.
     pub journal: RefCell<Journal>,
-    /// The consensus, on a thread of its own.
+    /// The consensus actor, which runs on its own thread.
     pub consensus: Addr<Consensus>,
     /// The REST interface.
     pub rest: Rc<Interface>,
     /// The guard of this node.
     pub guarding: Guarding,
-    /// The latest view of the cluster, as the consensus published it.
+    /// The latest cluster view published by consensus.
     pub view: watch::Receiver<Arc<View>>,
-    /// Channel of the view of this node that REST shows.
+    /// Channel that publishes this node's local view to the REST API.
     pub local: watch::Sender<Arc<LocalView>>,
-    /// The dynamic configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: watch::Sender<Arc<Dynamic>>,
-    /// Events that end a pause of the node's tasks.
+    /// Notifications that wake the node's tasks.
     pub wake: Wake,
-    /// State of the local PostgreSQL as last observed, and notes on the work of this node.
+    /// The last observed state of the local PostgreSQL, and this node's bookkeeping.
     pub seen: RefCell<LocalState>,
-    /// Orders of operators that are not carried out yet.
+    /// Pending operator requests.
     pub asked: Asked,
-    /// Progress of the copy that is being made, or was made last.
+    /// Progress of the current or most recent replica build.
     pub copying: RefCell<CopyOutput>,
-    /// The replica methods by which this node was copied.
+    /// The replica methods that were used to build this node.
     pub tried_methods: RefCell<TriedMethods>,
-    /// The value that Surus gives synchronous_standby_names; `None`: the operator's counts, or the
-    /// one in the files was not read yet.
+    /// The value that Surus sets for synchronous_standby_names. `None` if the operator's value
+    /// applies or the value in the files has not been read yet.
     pub sync_names: RefCell<Option<String>>,
-    /// Views of the running flows for REST, by the id of the chart.
+    /// Views of the running flows for the REST API, keyed by chart ID.
     pub machines: RefCell<BTreeMap<String, Shown>>,
     /// State and knowledge of the running flows.
     pub flows: RefCell<Flows>,
-    /// The operator's callbacks that run.
+    /// The operator's callbacks that are running.
     pub callbacks: RefCell<Callbacks>,
-    /// True when the node's own flow has ended, or a witness has stopped: the daemon may exit.
+    /// True once the `node` flow has finished or a witness has stopped, so the daemon may exit.
     pub is_over: Cell<bool>,
 }
 
-/// The view of a flow, and the number of the actor that shows it.
+/// The number of the actor that publishes a flow's view, and that view.
 pub type Shown = (u64, MachineView);
 
 /// The guard of this node, and the deadline that it enforces.
 pub struct Guarding {
-    /// The guard process; `None` until one was found or started.
+    /// The guard process; `None` until a guard has been found or started.
     pub process: RefCell<Option<Rc<Guard>>>,
-    /// Deadline of the lease, shared with the consensus.
+    /// The lease deadline, shared with consensus.
     pub deadline: SharedDeadline,
-    /// Held while a guard is searched for or started: two at once would not know of each other.
+    /// Lock held while finding or starting a guard, because concurrent attempts would not see each
+    /// other.
     pub one_at_a_time: Arc<tokio::sync::Mutex<()>>,
-    /// True when a flow has disarmed the guard, and none has armed it since.
+    /// True if a flow has disarmed the guard and no flow has armed it since.
     pub disarmed: Cell<bool>,
-    /// Time (CLOCK_BOOTTIME, ms) since which no guard can be had for a leader that writes; `None`: it has
-    /// one.
+    /// Time (CLOCK_BOOTTIME, ms) since which a writable leader has been unable to obtain a guard;
+    /// `None` if it has one.
     pub missing_since: Cell<Option<Millis>>,
-    /// Notified when `process` has become another guard.
+    /// Notified when `process` is replaced by another guard.
     pub changed: Notify,
-    /// The program that runs the guard; without one this very program.
+    /// The executable that runs the guard; defaults to the current executable.
     pub program: OnceCell<PathBuf>,
 }
 
 impl Guarding {
-    /// A node without a guard yet.
+    /// Creates the state for a node that has no guard yet.
     pub fn with(deadline: SharedDeadline) -> Guarding {
         Guarding {
             process: RefCell::new(None),
@@ -117,16 +118,16 @@ impl Guarding {
     }
 }
 
-/// Events that end a pause of the node's tasks.
+/// Notifications that wake the node's tasks.
 #[derive(Default)]
 pub struct Wake {
-    /// A value that the situation is computed from has changed.
+    /// Notified when an input of the situation has changed.
     pub cycle: Notify,
-    /// Fresh facts about PostgreSQL are needed.
+    /// Notified when fresh facts about PostgreSQL are needed.
     pub poll: Notify,
-    /// A postmaster may have started.
+    /// Notified when a postmaster may have started.
     pub postmaster: Notify,
-    /// True: the housekeeping is due with the next cycle.
+    /// True if housekeeping is due in the next HA loop iteration.
     pub housekeeping: Cell<bool>,
 }
 
@@ -148,29 +149,31 @@ impl NodeContext {
         view.reports(clock::now(), self.dynamic().ttl_ms)
     }
 
-    /// The server of this node.
+    /// Returns this node's server.
     ///
     /// # Errors
-    /// On a witness, which has none.
+    /// Returns an error on a witness, which has no server.
     pub fn server(&self) -> Result<Server, Problem> {
         self.server.borrow().clone().ok_or_else(|| "a witness has no PostgreSQL".into())
     }
 
-    /// The server, to be started: from now on it is reached at the configured address and port.
+    /// Returns the server for a start, and connects to it at the configured address and port from
+    /// now on.
     ///
     /// # Errors
-    /// On a witness, which has none.
+    /// Returns an error on a witness, which has no server.
     pub fn listening_as_configured(&self) -> Result<Server, Problem> {
         let own = self.postgresql()?;
         self.seen.borrow_mut().settings.listens_elsewhere = false;
         self.listening(|at| (at.host, at.port) = (local_host(&own), own.port))
     }
 
-    /// The server, found running with this port in its lock file: from now on it is reached there, as the file may have
-    /// got another one since it was started. `None`: the lock file does not say.
+    /// Returns the server, and connects to it on `port` from now on. `port` comes from the lock
+    /// file of the running server, because the configured port may have changed since its start. It
+    /// is `None` if the lock file contains no port.
     ///
     /// # Errors
-    /// On a witness, which has none.
+    /// Returns an error on a witness, which has no server.
     pub fn listening_at(&self, port: Option<u16>) -> Result<Server, Problem> {
         match port.filter(|port| self.server().is_ok_and(|it| it.connection.port != *port)) {
             Some(port) => self.listening(|at| at.port = port),
@@ -186,20 +189,23 @@ impl NodeContext {
         Ok(server)
     }
 
-    /// The member that others see. They reach a running PostgreSQL where it listens until it is started
-    /// anew, whatever the file says by now.
+    /// Returns the member record that is published to the other nodes. Until a running PostgreSQL
+    /// restarts, the record contains the address that it listens on, even if the configuration file
+    /// has changed.
     pub fn member(&self) -> Member {
         let mut member = member_of(&self.config());
         if self.listens_elsewhere() {
             let known = self.view().cluster.members.get(&self.id).map(|it| it.conn_url.clone());
-            // A daemon that has just started may have told the file's before it found the server.
+            // A newly started daemon may have published the configured URL before it found the
+            // server.
             let known = known.filter(|conn_url| *conn_url != member.conn_url);
             member.conn_url = known.or_else(|| self.conn_url_in_use()).unwrap_or(member.conn_url);
         }
         member
     }
 
-    /// The file's URL with the port of the running server; `None` where others come by a port of their own.
+    /// Returns the configured URL with the running server's port, or `None` if connect_address uses
+    /// a different port than the server listens on.
     fn conn_url_in_use(&self) -> Option<String> {
         let mut config = (*self.config()).clone();
         let own = config.postgresql.as_mut()?;
@@ -218,15 +224,15 @@ impl NodeContext {
         seen.server.postmaster_alive && is_moved
     }
 
-    /// The file's `postgresql` section.
+    /// Returns the `postgresql` section of the configuration file.
     ///
     /// # Errors
-    /// On a witness, which has none.
+    /// Returns an error on a witness, which has no such section.
     pub fn postgresql(&self) -> Result<Postgresql, Problem> {
         self.config().postgresql.clone().ok_or_else(|| "a witness has no PostgreSQL".into())
     }
 
-    /// The `postgresql` settings in force on this node.
+    /// Returns the effective `postgresql` settings of this node.
     pub fn settings(&self) -> PostgresSettings {
         let (config, dynamic) = (self.config(), self.dynamic());
         config.postgresql.as_ref().map(|p| effective(p, &dynamic)).unwrap_or_default()
@@ -236,7 +242,7 @@ impl NodeContext {
         self.consensus.do_send(Tell(input));
     }
 
-    /// Logs a warning, unless it was logged before and its cause has lasted since then.
+    /// Logs a warning, unless it has already been logged and its cause has persisted since.
     pub fn warn_once(&self, sentence: &str) {
         let mut seen = self.seen.borrow_mut();
         if seen.warnings.is_new(sentence, Instant::now()) {
@@ -245,7 +251,7 @@ impl NodeContext {
         seen.warned = sentence.to_owned();
     }
 
-    /// Shows this state of PostgreSQL until the result is dropped.
+    /// Reports `state` as PostgreSQL's state until the returned value is dropped.
     pub fn doing(self: &Rc<Self>, state: PgState) -> StateOverride {
         let number = random_id();
         self.seen.borrow_mut().shown.doing = Some((number, state));
@@ -253,7 +259,7 @@ impl NodeContext {
         StateOverride(self.clone(), number)
     }
 
-    /// Pauses until the cluster's view changes, or for `at_most`.
+    /// Waits until the cluster view changes or `at_most` elapses.
     pub async fn until_view_changes(&self, at_most: Duration) {
         let mut view = self.view.clone();
         view.mark_unchanged();
@@ -261,12 +267,13 @@ impl NodeContext {
     }
 }
 
-/// The state that is shown while an operation runs; ends with it, also when it is cancelled.
+/// Overrides the reported state while an operation runs. The override ends when the operation
+/// finishes or is cancelled.
 pub struct StateOverride(Rc<NodeContext>, u64);
 
 impl Drop for StateOverride {
     fn drop(&mut self) {
-        // A cancelled operation ends when its successor may have begun.
+        // A cancelled operation may be dropped after its successor has started.
         self.0.seen.borrow_mut().shown.doing.take_if(|(number, _)| *number == self.1);
         self.0.wake.poll.notify_one();
     }

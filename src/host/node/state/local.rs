@@ -1,4 +1,4 @@
-//! State of the local PostgreSQL as last observed, and notes of the node on its own work.
+//! The last observed state of the local PostgreSQL, and the node's own bookkeeping.
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
@@ -28,272 +28,289 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-/// State of the local PostgreSQL as last observed, and notes of the node on its own work.
+/// The last observed state of the local PostgreSQL, and the node's own bookkeeping.
 #[derive(Default)]
 pub struct LocalState {
-    /// PostgreSQL and its data directory, by the last polls.
+    /// PostgreSQL and its data directory, as of the latest polls.
     pub server: Observed,
-    /// State and role that are published.
+    /// The published state and role.
     pub shown: Shown,
-    /// The callbacks that were called last.
+    /// The most recently invoked callbacks.
     pub called: Called,
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
-    /// Settings as PostgreSQL has them.
+    /// The state of PostgreSQL's settings.
     pub settings: SettingsState,
-    /// The copy in the data directory.
+    /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,
-    /// Notes of the housekeeping.
+    /// Housekeeping state.
     pub upkeep: Upkeep,
     /// Versions of the replicated configuration.
     pub versions: Versions,
-    /// Sentences about this node for the list of members.
+    /// Notices about this node for the member list.
     pub remarks: Remarks,
-    /// Free room of the disks in the last minutes.
+    /// Recent history of the free space on each disk.
     pub room: Room,
-    /// Time limit of the restart that was ordered, in ms; `None`: the usual one.
+    /// Timeout of the requested restart in ms; `None` for the default.
     pub restart_timeout_ms: Option<u64>,
-    /// The time at which `pre_promote` failed last, and for people the wall clock then.
+    /// The time of the last `pre_promote` failure, and the wall-clock time for display.
     pub pre_promote_failed: Option<(Millis, String)>,
-    /// The time (CLOCK_BOOTTIME, ms) of this daemon's first HA cycle; `None` before it.
+    /// The time (CLOCK_BOOTTIME, ms) of this daemon's first HA loop iteration; `None` before it.
     pub started_at: Option<Millis>,
-    /// Number of the latest facts of this node; each new set has the next one.
+    /// Sequence number of this node's latest facts.
     pub serial: u64,
-    /// The last sentence of [`NodeContext::warn_once`](super::NodeContext::warn_once).
+    /// The last message passed to [`NodeContext::warn_once`](super::NodeContext::warn_once).
     pub warned: String,
-    /// Its sentences that are not logged again.
+    /// The warnings that are currently suppressed as repeats.
     pub warnings: Warnings,
-    /// Failures of the flow `node` that were logged within the last minute.
+    /// Failures of the `node` flow that were logged within the last minute.
     pub complaints: Complaints,
-    /// Pause after the next attempt to run pg_rewind, if that has to be put off; zero: the last one had not.
+    /// Backoff after the next pg_rewind attempt if it must be postponed; zero if the last attempt
+    /// was not postponed.
     pub rewind_pause: Duration,
-    /// State of the flow `node`; `None` until it has begun.
+    /// State of the `node` flow; `None` until it has started.
     pub node_state: Option<State>,
-    /// Facts of the last inspection of the remote; `None` unless this node leads a standby cluster.
+    /// Facts from the last inspection of the remote server; `None` unless this node is a standby
+    /// leader.
     pub remote: Option<RemoteFacts>,
 }
 
-/// PostgreSQL and its data directory, by the last polls.
+/// PostgreSQL and its data directory, as of the latest polls.
 #[derive(Default)]
 pub struct Observed {
-    /// Content of the data directory, by the last inspection.
+    /// Contents of the data directory at the last inspection.
     pub data: DataDirectory,
-    /// True when PostgreSQL runs and its control file is no longer in the data directory.
+    /// True if PostgreSQL is running but its control file is no longer in the data directory.
     pub data_is_gone: bool,
-    /// True when the node waits for a copy, and somebody else has put a cluster into the data directory.
+    /// True if the node is waiting for a replica build and someone else has put a cluster into the
+    /// data directory.
     pub data_is_back: bool,
-    /// True while a write beside the WAL has been waiting for longer than the ttl.
+    /// True while a probe write in pg_wal has been blocked for longer than the ttl.
     pub disk_hangs: bool,
-    /// True while no further segment of WAL fits on the disk.
+    /// True while the disk has no space for another WAL segment.
     pub lacks_segment: bool,
-    /// True while a new client has been waiting for any answer for longer than the ttl.
+    /// True while a new connection has had no response for longer than the ttl.
     pub postmaster_hangs: bool,
-    /// True while a postmaster of the data directory is known to live.
+    /// True while a postmaster is known to be running on the data directory.
     pub postmaster_alive: bool,
-    /// Time at which the postmaster ended while no operation ran; `None`: it ended otherwise, or a
-    /// start has taken account of it.
+    /// Time at which the postmaster exited while no operation was running. `None` if it exited
+    /// during an operation or a start has already handled the exit.
     pub died_at: Option<tokio::time::Instant>,
-    /// Order of the polls, which may overlap.
+    /// Ordering of the polls, which may overlap.
     pub looks: PollSequence,
-    /// Facts of the last poll; `None`: it brought none, or no postmaster lives.
+    /// Facts from the last poll; `None` if it returned none or no postmaster is running.
     pub sql: Option<SqlFacts>,
-    /// Reason why the last poll of a server that accepts connections brought no facts; `None`: it
-    /// brought some, or the server accepts none.
+    /// Why the last poll of a server that accepts connections returned no facts; `None` if it
+    /// returned facts or the server accepts no connections.
     pub sql_failure: Option<SqlFailure>,
-    /// A timeline, and the only synchronous_standby_names under which commits were acknowledged on it; `None`: unknown.
+    /// A timeline and the only synchronous_standby_names value under which commits were
+    /// acknowledged on it; `None` if unknown.
     pub first_names: Option<(u32, String)>,
-    /// The timeline of the server with this start time, and the switch from its parent if it has one; `None`: not read
-    /// yet.
+    /// Cached switch point from the parent timeline (if any), keyed by the server's timeline and
+    /// start time; `None` if not read yet.
     pub left: Option<((u32, String), Option<Switch>)>,
-    /// The number of the copy whose note was read, and where that was a second primary if it was one; `None`: not read
-    /// yet.
+    /// Cached second-primary record of the current data directory, keyed by its copy ID; `None` if
+    /// not read yet.
     pub beside: Option<(CopyId, Option<Beside>)>,
-    /// The end of the WAL that a standby held when its recovery began; `None`: not looked for yet.
+    /// The end of the WAL that a standby had when its recovery started; `None` if not determined
+    /// yet.
     pub held_wal: Option<HeldWal>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
 }
 
-/// The end of the WAL that a standby held when its recovery began.
+/// The end of the WAL that a standby had when its recovery started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldWal {
     /// The start time of the server.
     pub started: String,
-    /// The process that recovers.
+    /// PID of the startup process.
     pub recovery_pid: u32,
-    /// Position behind the last record; `None`: it is being looked for.
+    /// The LSN after the last record; `None` while the search is running.
     pub end: Option<Lsn>,
 }
 
 impl HeldWal {
-    /// True when both are about the same recovery.
+    /// Returns true if both values refer to the same recovery.
     pub fn is_of(&self, other: &HeldWal) -> bool {
         (&self.started, self.recovery_pid) == (&other.started, other.recovery_pid)
     }
 }
 
 impl Observed {
-    /// True where its disk keeps this server from leading. A primary goes on in the segments that it has.
+    /// Returns true if the disk makes this server ineligible to lead. A primary continues with its
+    /// existing segments.
     pub fn takes_no_writes(&self) -> bool {
         let recovers = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         self.disk_hangs || recovers && self.lacks_segment
     }
 
-    /// The timeline on which nothing was acknowledged yet, as its commits have only waited for a name
-    /// that no standby has. Forgets it, as the names are about to change.
+    /// Returns the timeline on which no commit has been acknowledged yet, because its commits have
+    /// only waited for a name that matches no standby. Clears the record, because the names are
+    /// about to change.
     pub fn take_first_names(&mut self) -> Option<u32> {
         let shown = self.sql.as_ref().filter(|sql| self.knows_from_the_start(sql));
         let waits = shown.is_some_and(|sql| waits_for_nobody(&sql.synchronous_standby_names));
         self.first_names.take().filter(|_| waits).map(|(timeline, _)| timeline)
     }
 
-    /// True when all that `sql` shows acknowledged since its promotion was under its present names.
+    /// Returns true if every commit that the server in `sql` has acknowledged since its promotion
+    /// was acknowledged under its current standby names.
     pub fn knows_from_the_start(&self, sql: &SqlFacts) -> bool {
         self.first_names.as_ref().is_some_and(|first| sql.has_first_names(first))
     }
 }
 
-/// State and role that are published.
+/// The published state and role.
 #[derive(Default)]
 pub struct Shown {
-    /// State while an operation runs; `None`: the observed one is shown.
+    /// The state while an operation runs; `None` if the observed state is published.
     pub doing: Option<(u64, PgState)>,
-    /// State while PostgreSQL is down and no operation runs.
+    /// The state while PostgreSQL is down and no operation is running.
     pub rest: PgState,
-    /// Role of PostgreSQL here, by the last poll or operation.
+    /// The role of the local PostgreSQL, according to the last poll or operation.
     pub role: Role,
-    /// Cause of the last wait before another attempt; empty once the node leads or follows.
+    /// The cause of the last retry delay; empty once the node leads or follows.
     pub failure: String,
-    /// The sentence that was logged last.
+    /// The most recently logged status message.
     pub sentence: String,
 }
 
-/// The callbacks that were called last.
+/// The most recently invoked callbacks.
 #[derive(Default)]
 pub struct Called {
-    /// Role of the last one for a start or a change of role; `None`: none was called yet.
+    /// The role passed to the last start or role change callback; `None` if none has been invoked
+    /// yet.
     pub role: Option<Role>,
-    /// True when `on_stop` was called since the last start.
+    /// True if `on_stop` has been invoked since the last start.
     pub stop: bool,
 }
 
 /// Progress of a bootstrap method that restores a cluster.
 #[derive(Default)]
 pub struct Creation {
-    /// True when the cluster was made of the data that were here: PostgreSQL ran in another role
-    /// before.
+    /// True if the cluster was created from existing data, so PostgreSQL previously ran in another
+    /// role.
     pub adopts: bool,
-    /// True when the data directory holds its finished restore, which is not published as the
+    /// True if the data directory holds a completed restore that has not been published as the
     /// cluster yet.
     pub is_finished: bool,
-    /// Progress of the restored cluster's recovery; `None`: none is waited for.
+    /// Progress of the restored cluster's recovery; `None` if no recovery is being awaited.
     pub recovery: Option<RecoveryProgress>,
 }
 
-/// Settings as PostgreSQL has them.
+/// The state of PostgreSQL's settings.
 #[derive(Default)]
 pub struct SettingsState {
-    /// Those that wait for a restart: by name an object of `old_value` and `new_value`.
+    /// Settings that are pending a restart, as a map from name to an object with `old_value` and
+    /// `new_value`.
     pub pending_restart: serde_json::Map<String, serde_json::Value>,
-    /// True from a reload that names other addresses to listen at until PostgreSQL is started there.
+    /// True from a reload that changes the listen addresses until PostgreSQL is started on them.
     pub listens_elsewhere: bool,
-    /// The postmaster's arguments that go by the configuration.
+    /// The postmaster arguments that are derived from the configuration.
     pub arguments: Vec<String>,
-    /// Time at which PostgreSQL had read its files when it last said which of them wait; empty: it has not said so yet,
-    /// or not when it was asked last.
+    /// PostgreSQL's configuration load time at the last query of pending-restart settings; empty if
+    /// there has been no query yet or the last one failed.
     pub loaded: String,
-    /// Those that a standby must run with higher than configured: (name, configured, raised).
+    /// Settings that a standby must run with above their configured values, as (name, configured,
+    /// raised).
     pub raised: Vec<(String, String, String)>,
-    /// True when the files written last keep the restore_command of a site that this cluster followed.
+    /// True if the most recently written files keep the restore_command of a site that this cluster
+    /// used to follow.
     pub keeps_left_archive: bool,
-    /// True while PostgreSQL runs without the restore_command with which it did not start: a reload would give it back.
+    /// True while PostgreSQL runs without the restore_command that prevented its start. A reload
+    /// would otherwise re-enable the command.
     pub lacks_archive: bool,
-    /// The task that gives it back; `None`: PostgreSQL was not started without it.
+    /// The task that re-enables restore_command; `None` if PostgreSQL was not started without it.
     pub giving_back: Option<AbortHandle>,
-    /// The `synchronized_standby_slots` that this leader is to have; `None`: no consumer waits for a standby, or it was
-    /// not looked at yet.
+    /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a
+    /// standby or the value has not been computed yet.
     pub awaited_slots: Option<String>,
-    /// Those that PostgreSQL's binary has checked last, without those it refused; `None`: none yet.
+    /// The parameters that the PostgreSQL binary checked last, excluding the rejected ones; `None`
+    /// before the first check.
     pub vetted: Option<Parameters>,
     /// The result of the last check of the settings and rules that were to be written.
     pub verdict: Verdict,
 }
 
-/// The copy in the data directory.
+/// The identity and flush state of the data directory's contents.
 #[derive(Default)]
 pub struct LocalCopy {
-    /// Its number; 0: the data directory has none.
+    /// The copy ID; 0 if the data directory has none.
     pub id: CopyId,
-    /// True when it was flushed after it was made or rewound, and no server has started on it.
+    /// True if the data was flushed after the build or rewind and no server has started on it
+    /// since.
     pub is_flushed: bool,
 }
 
-/// Notes of the housekeeping.
+/// Housekeeping state.
 #[derive(Default)]
 pub struct Upkeep {
-    /// Unclaimed replication slots, each with the time since when.
+    /// Unclaimed replication slots, each with the time since which it has been unclaimed.
     pub orphans: Orphans,
     /// The permanent logical slots.
     pub logical: logical::Upkeep,
-    /// Progress of archiving the histories below our own timeline.
+    /// Progress of archiving the history files below this node's timeline.
     pub histories: ArchivedHistories,
-    /// Time (CLOCK_BOOTTIME, ms) from which WAL that was kept aside is offered to the archive
-    /// again; the maximum while an offer runs.
+    /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive WAL that was moved aside; the
+    /// maximum value while an attempt is running.
     pub offer_at: u64,
-    /// Time (CLOCK_BOOTTIME, ms) from which archive_library is offered that WAL again, after a refusal; 0: at once.
+    /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive that WAL through archive_library
+    /// after a failure; 0 means immediately.
     pub library_at: Millis,
-    /// Name of the kept file at which the last offer ran out of time; empty: it came to all of them.
+    /// Name of the retained file at which the last attempt ran out of time; empty if it reached all
+    /// files.
     pub refused_last: String,
-    /// The primaries beside the leader that were logged last.
+    /// The most recently logged primaries other than the leader.
     pub second_primaries: String,
-    /// The certificates whose end was logged.
+    /// The certificates whose expiry has been logged.
     pub certificates: certificate_expiry::Warned,
-    /// True while the upstream is asked why this replica does not stream.
+    /// True while the upstream is being queried for why this replica is not streaming.
     pub asks_upstream: bool,
-    /// True from the restart that was ordered because restore_command hung, until this replica streams.
+    /// True from a restart caused by a hung restore_command until this replica streams.
     pub leaves_archive: bool,
-    /// True when this replica streamed at the last look.
+    /// True if this replica was streaming at the last check.
     pub streamed: bool,
-    /// True while PostgreSQL's own log is looked at, and shortened where it is long.
+    /// True while PostgreSQL's log file is being checked, and truncated if it is too large.
     pub shortens_log: bool,
 }
 
 /// Versions of the replicated configuration.
 #[derive(Default)]
 pub struct Versions {
-    /// The one in force on the node; `None`: none is replicated.
+    /// The version in effect on this node; `None` if no configuration has been replicated.
     pub dynamic: Option<u64>,
-    /// The one that was last applied to PostgreSQL, or tried; `None`: none was.
+    /// The version that was last applied to PostgreSQL, or attempted; `None` if there is none.
     pub applied: Option<u64>,
 }
 
 impl LocalState {
-    /// Phase of this node, by the state of its flow.
+    /// Returns this node's phase, derived from the state of its flow.
     pub fn phase(&self) -> Phase {
         self.node_state.map(status::phase).unwrap_or_default()
     }
 }
 
-/// Progress of archiving the histories of the timelines below the leader's own.
+/// Progress of archiving the history files of the timelines below the leader's timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchivedHistories {
-    /// The leader's timeline, and the start time of its server: after another start archive_mode
-    /// may be another.
+    /// The leader's timeline and its server's start time. archive_mode may be different after a
+    /// restart.
     pub of: (u32, String),
-    /// Number of offers that the archive refused.
+    /// Number of attempts that the archive rejected.
     pub attempts: u32,
-    /// Time (CLOCK_BOOTTIME, ms) before which nothing is offered; 0: at once.
+    /// Earliest time (CLOCK_BOOTTIME, ms) of the next attempt; 0 means immediately.
     pub not_before: Millis,
-    /// True when nothing is left to do, or an attempt runs.
+    /// True if nothing is left to do or an attempt is running.
     pub rests: bool,
 }
 
-/// Progress and output of a copy.
+/// Progress and output of a replica method.
 #[derive(Clone, Debug, Default)]
 pub struct CopyOutput {
-    /// Progress by the last report.
+    /// The most recently reported progress.
     pub seen: CopyProgress,
-    /// Last lines of the tool's output, oldest first.
+    /// The last lines of the method's output, oldest first.
     pub lines: Vec<String>,
 }
 

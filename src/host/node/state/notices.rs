@@ -1,36 +1,40 @@
-//! Sentences of a node about itself in the list of members, beside its state: a scheduled action that it has
-//! dropped, and an upstream that it cannot follow before the pause is over.
+//! Notices that a node publishes next to its state in the member list: a scheduled action that it
+//! dropped, and an upstream that it cannot follow until the pause ends.
 use surus_pure::cluster::Millis;
 
-/// Time in ms for which it is told that a scheduled action was dropped.
+/// How long a dropped scheduled action is reported, in ms.
 const DROPPED_MS: Millis = 3_600_000;
 
-/// Sentences about this node. Nothing is decided by them.
+/// Notices about this node. They are informational; no decision depends on them.
 #[derive(Clone, Debug, Default)]
 pub struct Remarks {
-    /// The scheduled action that was dropped last, and when (CLOCK_BOOTTIME, ms); `None`: none was.
+    /// The most recently dropped scheduled action and its time (CLOCK_BOOTTIME, ms); `None` if
+    /// there is none.
     dropped: Option<(String, Millis)>,
-    /// The upstream for which this standby would have to be rewound, and why; `None`: it can follow.
+    /// The upstream that this standby could follow only after a rewind, and why; `None` if it can
+    /// follow.
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
     pub(crate) switchover_obstacle: String,
 }
 
 impl Remarks {
-    /// A `restart` or `switchover` is not carried out that was scheduled for `at`, and `why`.
+    /// Records that a `restart` or `switchover` scheduled for `at` was dropped, and `why`.
     pub fn drops(&mut self, action: &str, at: &str, why: &str, now: Millis) {
         let text = format!("the {action} that was scheduled for {at} {why}, and was dropped");
         self.dropped = Some((text, now));
     }
 
-    /// In a pause this standby has more than the upstream of this name, `because` of that; `None`: no more.
+    /// Records that, during a pause, this standby is ahead of the named upstream, with the reason.
+    /// `None` clears the notice.
     pub fn upstream_waits(&mut self, upstream: Option<(&str, &str)>) {
         self.upstream = upstream.map(|(name, because)| {
             format!("it cannot follow {name} before the pause is over: {because}")
         });
     }
 
-    /// The sentences that count now. After a pause the upstream may not answer at first, and nothing is compared.
+    /// Returns the current notices. The upstream notice ends with the pause, because the upstream
+    /// may not respond at first and then no comparison would clear it.
     pub fn told(&self, now: Millis, is_paused: bool) -> Vec<String> {
         let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_MS);
         let upstream = self.upstream.clone().filter(|_| is_paused);
@@ -42,7 +46,7 @@ impl Remarks {
 mod tests {
     use super::*;
 
-    /// An action that was planned for the night is looked for in the morning.
+    /// An operator checks in the morning on an action that was scheduled for the night.
     /// Spec: SD-10.
     #[test]
     fn a_schedule_that_was_dropped_is_told_for_an_hour() {
@@ -54,7 +58,7 @@ mod tests {
         assert!(remarks.told(3_601_000, false).is_empty());
     }
 
-    /// It said so until the new leader answered.
+    /// Otherwise the notice would remain until the new leader responds.
     #[test]
     fn no_upstream_waits_for_a_pause_that_is_over() {
         let mut remarks = Remarks::default();

@@ -1,16 +1,18 @@
-//! Warnings that each cycle may repeat: logged once for as long as their cause lasts.
+//! Deduplicates warnings that every HA loop iteration may repeat. Each is logged once for as long
+//! as its cause persists.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Time without a sentence after which it counts as new: its cause was gone meanwhile.
+/// Time without a repetition after which a message counts as new, because its cause must have
+/// disappeared in between.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// The sentences of the last ten minutes, each with the time of its last repetition.
+/// The messages of the last ten minutes, each with the time of its last repetition.
 #[derive(Default)]
 pub struct Warnings(BTreeMap<String, Instant>);
 
 impl Warnings {
-    /// True when this sentence is to be logged.
+    /// Returns true if `message` should be logged.
     pub fn is_new(&mut self, sentence: &str, now: Instant) -> bool {
         self.0.retain(|_, at| now < *at + FORGOTTEN_AFTER);
         self.0.insert(sentence.to_owned(), now).is_none()

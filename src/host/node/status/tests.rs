@@ -15,7 +15,7 @@ fn a_pre_promote_that_failed_counts_for_a_ttl() {
     assert_eq!(declined(&seen, 0), None);
 }
 
-/// Until then its guard would end PostgreSQL in the pause.
+/// Until then the guard would terminate PostgreSQL during the pause.
 #[actix::test]
 async fn a_leader_acts_as_paused_once_its_guard_has_no_deadline() {
     let node = MadeUp::new("");
@@ -42,7 +42,8 @@ async fn a_lost_quorum_is_told_by_a_node_that_had_one() {
     assert!(told(clock::now().saturating_sub(100_000).max(1)), "longer ago than a ttl");
 }
 
-/// By the one another member is chosen, by the other no commit waits for this one any more.
+/// A hang causes another member to be elected. A stop removes this member from the synchronous
+/// standbys.
 #[actix::test]
 async fn the_others_are_told_of_a_server_that_hangs_and_of_a_stop() {
     let node = MadeUp::new("");
@@ -60,7 +61,7 @@ async fn the_others_are_told_of_a_server_that_hangs_and_of_a_stop() {
     assert_eq!(told(), (true, true, true));
 }
 
-/// Only the node itself can measure that.
+/// Only the node itself can measure this.
 /// Spec: CON-5.
 #[actix::test]
 async fn the_others_are_told_of_the_slowest_write_of_its_log() {
@@ -69,7 +70,8 @@ async fn the_others_are_told_of_the_slowest_write_of_its_log() {
     assert_eq!(node.context.facts(0).log_write_us_max, 41_001);
 }
 
-/// With a quorum a standby counts for the choice of the next leader only once it has left the last one. Promise P2.
+/// With quorum commit, a standby counts toward the election of the next leader only after it has
+/// detached from the previous leader (P2).
 #[actix::test]
 async fn the_others_are_told_which_leader_a_standby_has_left() {
     let node = MadeUp::new("");
@@ -78,7 +80,7 @@ async fn the_others_are_told_which_leader_a_standby_has_left() {
     assert_eq!(node.context.facts(0).detached_at, 30);
 }
 
-/// It would be chosen before others that can lead. Promise P7.
+/// Otherwise the node would be preferred over members that are able to lead (P7).
 #[actix::test]
 async fn the_others_are_told_of_a_promotion_that_failed() {
     let node = MadeUp::new("");
@@ -87,7 +89,7 @@ async fn the_others_are_told_of_a_promotion_that_failed() {
     assert_eq!(node.context.facts(0).failed_timeline, 4);
 }
 
-/// It would be chosen, and refuse to be promoted.
+/// Otherwise the node would be elected and then refuse the promotion.
 #[actix::test]
 async fn the_others_are_told_of_a_watchdog_that_is_missed() {
     let told = |mode: &str| {
@@ -122,7 +124,7 @@ async fn a_server_that_is_down_is_shown_with_the_reason() {
     assert!(context.is_creating());
 }
 
-/// The first lease of a cluster is as long as its first configuration says.
+/// The duration of a cluster's first lease comes from its bootstrap configuration.
 #[actix::test]
 async fn a_node_tells_how_it_would_create_the_cluster() {
     let first = |dcs: &str| {
@@ -133,7 +135,7 @@ async fn a_node_tells_how_it_would_create_the_cluster() {
     assert_eq!(first("ttl: 50, standby_cluster: {host: h}"), (Some(50_000), true));
 }
 
-/// A reinitialize would remove it.
+/// Otherwise a reinitialize would delete that data.
 #[actix::test]
 async fn data_of_another_cluster_is_told_from_ours() {
     let node = MadeUp::new("");
@@ -169,7 +171,8 @@ async fn the_view_of_a_flow_goes_with_the_actor_that_showed_it() {
     assert!(!node.context.local.borrow().watchdog.mode.is_empty());
 }
 
-/// By it `surus ctl` knows this node's REST interface. The made-up node had no directory for it when it began.
+/// `surus ctl` identifies this node's REST API by the certificate. The fake node starts without a
+/// directory for it.
 /// Spec: SEC-21.
 #[actix::test]
 async fn the_others_are_told_the_certificate_of_the_rest_interface() {

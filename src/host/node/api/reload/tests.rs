@@ -15,7 +15,7 @@ use crate::node::testing::MadeUp;
 use crate::tls::libpq::{self, SslMode};
 use surus_pure::config::JoinToken;
 
-/// Puts this text in the place of another one in the node's file.
+/// Replaces `old` with `new` in the node's configuration file.
 fn edit(node: &MadeUp, old: &str, new: &str) {
     let file = node.dir.path().join("surus.yml");
     let text = std::fs::read_to_string(&file).expect("it is there");
@@ -30,11 +30,11 @@ async fn a_file_that_was_changed_is_in_force_after_a_reload() {
     assert_eq!(node.context.settings().pg_ctl_timeout, Some(8));
 }
 
-/// The running server listens at the old one until it is started anew.
+/// The running server listens on the old port until it restarts.
 #[actix::test]
 async fn a_reload_takes_the_new_user_and_not_the_new_port() {
     let node = MadeUp::new("  bin_dir: DIR/bin\n");
-    // As root, PostgreSQL's account looks at its files.
+    // When the test runs as root, the files are accessed as PostgreSQL's OS user.
     let open = PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(node.dir.path(), open).expect("chmod");
     PROGRAMS.iter().for_each(|program| node.install(program, "true"));
@@ -50,7 +50,8 @@ async fn a_reload_takes_the_new_user_and_not_the_new_port() {
     assert!(server.pgpass.ends_with("passwords"), "the files of a standby name it from now on");
 }
 
-/// Its standbys went to the new address at once, and found nothing there before the restart.
+/// Otherwise standbys would switch to the new address immediately, where nothing listens until the
+/// restart.
 #[actix::test]
 async fn others_are_sent_to_a_new_address_only_after_the_restart() {
     let node = MadeUp::new("");
@@ -59,7 +60,7 @@ async fn others_are_sent_to_a_new_address_only_after_the_restart() {
     node.context.listening_as_configured().expect("it has one");
     node.context.seen.borrow_mut().server.postmaster_alive = true;
     for _ in 0..2 {
-        reload(&node.context).await.expect("a good file"); // the second one finds nothing changed
+        reload(&node.context).await.expect("a good file"); // the second reload finds no change
     }
     let url = || node.context.member().conn_url;
     assert_eq!(url(), "postgres://10.0.0.1:5432/postgres", "so the log has it");
@@ -67,7 +68,7 @@ async fn others_are_sent_to_a_new_address_only_after_the_restart() {
     assert_eq!(url(), "postgres://10.0.0.9:5432/postgres", "it is started there");
 }
 
-/// Programs repeat passwords in their output.
+/// External commands may echo passwords in their output.
 #[actix::test]
 async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
     let node = MadeUp::new("");
@@ -78,7 +79,7 @@ async fn a_password_that_a_reload_brings_is_hidden_from_then_on() {
     assert_eq!(shown(), "it said <secret>");
 }
 
-/// The others find it where it listens, and the next reload tries again.
+/// Other members still reach the node at its old address, and the next reload retries.
 #[actix::test]
 async fn an_address_that_is_taken_changes_nothing() {
     let node = MadeUp::new("");
@@ -93,7 +94,7 @@ async fn an_address_that_is_taken_changes_nothing() {
     }
 }
 
-/// A certificate with its key.
+/// Creates a file that contains a certificate and its key.
 fn certificate(path: PathBuf) -> PathBuf {
     let made = Command::new("openssl")
         .args(["req", "-new", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt"])
@@ -113,7 +114,8 @@ fn connect(port: u16) -> Link {
     StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port)).expect("it listens"))
 }
 
-/// Asks on a connection, which stays open; also returns the certificate that the server has shown on it.
+/// Sends a request and keeps the connection open. Returns the connection and the certificate that
+/// the server presented.
 async fn ask(mut link: Link) -> (Link, Vec<u8>) {
     let asked = tokio::task::spawn_blocking(move || {
         let request = b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -135,7 +137,8 @@ async fn ask(mut link: Link) -> (Link, Vec<u8>) {
 async fn a_reload_takes_a_certificate_that_can_be_used() {
     let node = MadeUp::new("");
     let place = node.dir.path();
-    // It stays bound, so that no other process gets the port before the interface listens.
+    // Keep the socket bound so that no other process takes the port before the REST API listens on
+    // it.
     let free = tokio::net::TcpSocket::new_v4().expect("a socket");
     free.set_reuseaddr(true).expect("an option");
     free.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
@@ -162,7 +165,7 @@ async fn a_reload_takes_a_certificate_that_can_be_used() {
     assert_eq!(ask(connect(port)).await.1, second, "the one of before goes on");
 }
 
-/// The others are told by it how to reach this node.
+/// Other members derive from this setting how to connect to this node.
 #[actix::test]
 async fn a_certificate_that_cannot_be_used_is_not_in_force() {
     let node = MadeUp::new("");
@@ -175,7 +178,7 @@ async fn a_certificate_that_cannot_be_used_is_not_in_force() {
     assert_eq!(node.context.config().restapi.tls, before);
 }
 
-/// A token lets a node in, and members know each other by their keys.
+/// A token only admits a new node. Members authenticate each other by their keys.
 #[actix::test]
 async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
     let token =
@@ -190,7 +193,7 @@ async fn a_token_that_was_changed_counts_until_the_node_is_a_member() {
     assert_eq!(new_access(&node.context).await, Ok(Access::Members(Some(token))));
 }
 
-/// The answer names it, and the next reload tries again.
+/// The response reports the token, and the next reload retries.
 #[actix::test]
 async fn a_token_that_cannot_be_read_is_not_in_force() {
     let node = MadeUp::new("");
@@ -203,7 +206,7 @@ async fn a_token_that_cannot_be_read_is_not_in_force() {
     }
 }
 
-/// The node shows the one of before, and the next reload tries again.
+/// The node keeps presenting the previous certificate, and the next reload retries.
 #[actix::test]
 async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
     let node = MadeUp::new("");
@@ -213,7 +216,7 @@ async fn a_raft_certificate_that_cannot_be_read_is_not_in_force() {
     assert_eq!(node.context.config().raft.tls, None);
 }
 
-/// Else a leader that was guarded by the kernel goes on without it.
+/// Otherwise a leader that was protected by the kernel watchdog would continue without it.
 #[actix::test]
 async fn a_watchdog_that_cannot_be_opened_leaves_the_old_one() {
     let node = MadeUp::with_watchdog();

@@ -55,7 +55,7 @@ async fn a_restart_is_ordered_while_no_other_task_runs() {
     assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(9));
 }
 
-/// It is about the server that runs when it is scheduled.
+/// The schedule is tied to the server that is running when it is created.
 #[actix::test]
 async fn one_restart_is_scheduled_at_a_time() {
     let node = MadeUp::new("");
@@ -70,7 +70,7 @@ async fn one_restart_is_scheduled_at_a_time() {
     assert!(!schedule_restart(&node.context, None), "there is none");
 }
 
-/// An operator's order was answered with 503 while the arbiter that had died was being replaced.
+/// Otherwise an operator's request would get a 503 while a failed arbiter is being replaced.
 #[actix::test]
 async fn a_change_is_proposed_for_as_long_as_its_client_waits() {
     let node = MadeUp::new("");
@@ -117,12 +117,12 @@ fn new_copy(force: bool) -> (Request, oneshot::Receiver<Result<(), Problem>>) {
     (Request::Reinitialize { force, reinit: ReinitOptions::default(), reply }, answer)
 }
 
-/// A build that replaces another may begin only when that one has ended.
+/// A build that replaces another may start only after the earlier build has stopped.
 #[actix::test]
 async fn a_forced_reinitialize_waits_for_the_build_before_it() {
     let node = MadeUp::new("");
     node.lease(2);
-    // Shorter than the limit after which every order is answered.
+    // Both are shorter than the timeout after which every request gets a response.
     let (soon, in_time) = (Duration::from_millis(200), CALL_OFF_MAX / 2);
     let (order, answer) = new_copy(false);
     answer_to(&node, order).await;
@@ -142,7 +142,7 @@ async fn answer_to(node: &MadeUp, request: Request) {
     answer(&node.context, request).await;
 }
 
-/// A client that hears of a slow start after a few milliseconds takes it for a failure.
+/// A client that gets "still starting" after a few milliseconds treats it as a failure.
 /// Spec: PR-9.
 #[actix::test]
 async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
@@ -157,7 +157,7 @@ async fn a_restart_is_given_pg_ctl_timeout_before_it_is_answered() {
     assert!(told.says("postgres is still starting"), "{told}");
 }
 
-/// `patronictl restart --timeout 5min` told of a failure after a minute.
+/// Otherwise `patronictl restart --timeout 5min` would report a failure after one minute.
 #[actix::test]
 async fn a_client_waits_for_a_start_as_long_as_it_said() {
     let waits = |settings: &str, asked_ms| patience(&MadeUp::new(settings).context, asked_ms);

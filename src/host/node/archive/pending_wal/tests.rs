@@ -30,7 +30,7 @@ async fn wal_that_is_kept_is_offered_again_after_a_pause() {
     assert!(next.contains(&offer_at()));
 }
 
-/// One that waits for the archive.
+/// Creates a segment that is ready to be archived.
 fn segment(server: &Server) -> &'static str {
     let (wal, name) = (server.data_dir.join("pg_wal"), "000000010000000000000001");
     std::fs::write(wal.join(name), "").expect("written");
@@ -58,7 +58,8 @@ async fn wal_that_is_kept_is_gone_once_the_archive_has_it() {
     assert_eq!(left, (Ok(Vec::new()), Ok(Vec::new())));
 }
 
-/// PostgreSQL does not flush its notes: where a leader had lost its power, the archive had a gap for ever.
+/// PostgreSQL does not flush its archive status files, so a leader's power failure would leave a
+/// permanent gap in the archive.
 #[actix::test]
 async fn wal_without_its_note_is_archived_by_a_former_primary() {
     for (state, is_taken) in [("in production", true), ("in archive recovery", false)] {
@@ -77,7 +78,7 @@ async fn wal_without_its_note_is_archived_by_a_former_primary() {
     }
 }
 
-/// Both would move the same files.
+/// Two attempts would move the same files.
 #[actix::test]
 async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
     let archive = "archive_mode: 'on', archive_command: 'false'";
@@ -89,7 +90,7 @@ async fn wal_that_is_kept_while_an_offer_runs_begins_no_second_one() {
     assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX);
 }
 
-/// No command can take it in its place.
+/// No command can archive the WAL in place of the library.
 #[actix::test]
 async fn what_a_library_is_to_archive_is_kept() {
     for (library, kept) in [("basic_archive", 1), ("", 0)] {
@@ -102,7 +103,7 @@ async fn what_a_library_is_to_archive_is_kept() {
     }
 }
 
-/// A leader that had lost its power left a gap in the archive, for ever.
+/// Otherwise a leader's power failure would leave a permanent gap in the archive.
 #[actix::test]
 async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
@@ -112,7 +113,7 @@ async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
     let name = segment(&server);
     hand_over(&node.context, &server, HAND_OVER_MAX).await.expect("it is kept");
     let wal = server.data_dir.join("pg_wal").join(name);
-    std::fs::remove_file(&wal).expect("it was there"); // by a checkpoint
+    std::fs::remove_file(&wal).expect("it was there"); // as a checkpoint would
     let takes =
         format!("cd pg_wal/archive_status; test -e ../{name} && mv {name}.ready {name}.done");
     let script = format!("trap '({takes})' HUP\nwhile :; do sleep 0.01; done");
@@ -124,7 +125,7 @@ async fn what_is_kept_for_a_library_is_archived_once_this_member_leads() {
     assert_eq!((server.kept_for_archive(), wal.exists()), (Ok(Vec::new()), true));
 }
 
-/// PostgreSQL tries it again and again, and archives nothing else meanwhile.
+/// PostgreSQL retries the file repeatedly and archives nothing else in the meantime.
 #[actix::test]
 async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
     let archive = "archive_mode: 'on', archive_library: 'basic_archive'";
@@ -143,8 +144,8 @@ async fn a_library_that_refuses_what_is_kept_is_left_alone_for_a_while() {
     assert_eq!(server.kept_for_archive().map(|kept| kept.len()), Ok(1));
 }
 
-/// It was given to a command that archives nothing, and removed; or kept for one that only a primary has.
-/// Source: apecloud/kubeblocks#10106.
+/// The WAL must not be passed to a command that archives nothing and then removed, nor be retained
+/// merely because only a primary has the command. Source: apecloud/kubeblocks#10106.
 #[actix::test]
 async fn wal_is_handed_to_the_command_that_the_primary_had() {
     let asked = "touch DIR/asked";
@@ -165,7 +166,7 @@ async fn wal_is_handed_to_the_command_that_the_primary_had() {
     }
 }
 
-/// A slow archive gets one offer at a time.
+/// Only one attempt runs at a time, even with a slow archive.
 #[actix::test]
 async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
     let node = MadeUp::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
@@ -177,7 +178,7 @@ async fn wal_that_is_kept_during_an_offer_begins_no_second_one() {
     assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX, "the offer runs");
 }
 
-/// PostgreSQL archives by itself, and may be writing to that very file.
+/// A running PostgreSQL archives its own WAL and may be writing to that same file.
 #[actix::test]
 async fn wal_of_a_server_that_runs_is_left_to_it() {
     let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
@@ -191,7 +192,7 @@ async fn wal_of_a_server_that_runs_is_left_to_it() {
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
 }
 
-/// It may have an archive, and no other node has this WAL.
+/// The server may have an archive, and no other node has this WAL.
 #[actix::test]
 async fn wal_is_kept_where_the_settings_cannot_be_read() {
     let node = MadeUp::new("");
@@ -202,7 +203,7 @@ async fn wal_is_kept_where_the_settings_cannot_be_read() {
     assert_eq!(server.kept_for_archive(), Ok(vec![name.to_owned()]));
 }
 
-/// No other place has that WAL: each backup from before would end there. Promise P4.
+/// That WAL exists nowhere else, so recovery from every earlier backup would end there (P4).
 #[actix::test]
 async fn data_stay_whose_wal_can_neither_be_archived_nor_kept() {
     let more = "  parameters: {archive_mode: 'on', archive_command: 'echo > DIR/asked; false'}\n  \

@@ -1,7 +1,9 @@
-//! The WAL that a standby held when it started. PostgreSQL shows only what is replayed of it until the standby streams,
-//! which may be long after a power cut, or never without a leader.
+//! Determines how much WAL a standby had when it started. Until the standby streams, PostgreSQL
+//! reports only the replayed part. Streaming may start long after a power failure, or never if
+//! there is no leader.
 //!
-//! Invariant: no facts of a standby are published before its end is known, unless they say that it is not.
+//! Invariant: a standby's facts are not published before the end of its WAL is known, unless they
+//! state that it is unknown.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,12 +13,12 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Longest time that a poll waits for the end. An election wants the facts without it, too, and large segments on a
-/// slow disk take a while.
+/// Maximum time that a poll waits for the end of WAL. An election needs the facts even without it,
+/// and scanning large segments on a slow disk takes time.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Counts that WAL in these facts. It is looked for once after each start of recovery; where that fails, again at the
-/// next poll.
+/// Adds the standby's unreplayed WAL to `sql`. The search runs once after each start of recovery
+/// and is retried at the next poll if it fails.
 pub(super) async fn count(context: &Rc<NodeContext>, sql: &mut SqlFacts) {
     count_within(context, sql, WAIT_MAX).await;
 }
@@ -39,14 +41,15 @@ async fn count_within(context: &Rc<NodeContext>, sql: &mut SqlFacts, at_most: Du
     }
 }
 
-/// Goes on when the poll that has begun it waits no longer.
+/// Searches for the end of WAL. The search continues after the poll that started it has stopped
+/// waiting.
 async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
     let found = find(&context, replayed).await;
     if let Err(problem) = &found {
         context.warn_once(&format!("cannot see how much WAL this standby holds: {problem}"));
     }
     let mut seen = context.seen.borrow_mut();
-    // Another recovery may have begun meanwhile.
+    // Another recovery may have started in the meantime.
     if seen.server.held_wal.as_ref().is_some_and(|held| held.is_of(&wanted)) {
         seen.server.held_wal = found.ok().map(|end| HeldWal { end: Some(end), ..wanted });
     }
@@ -65,7 +68,7 @@ mod tests {
         lsn: 0/03000060, prev 0/03000028, desc: COMMIT";
     const LAST: &str = "error in WAL record at 0/3000060: invalid record length";
 
-    /// A node whose last segment of WAL begins at 0/3000000.
+    /// Returns a node whose last WAL segment starts at 0/3000000.
     fn node() -> MadeUp {
         let (node, mut head) = (MadeUp::new(""), [0; 40]);
         head[32..36].copy_from_slice(&(16_u32 << 20).to_ne_bytes());
@@ -77,7 +80,8 @@ mod tests {
         node
     }
 
-    /// The received position of a standby that has replayed up to 0/3000060, and whether it may hold more.
+    /// Returns the receive LSN of a standby that has replayed up to 0/3000060, and whether the end
+    /// of its WAL is unknown.
     async fn shown(node: &MadeUp, started: &str, recovery_pid: u32) -> (u64, bool) {
         shown_within(node, (started, recovery_pid), Duration::from_secs(60)).await
     }
@@ -94,8 +98,8 @@ mod tests {
         (sql.receive_lsn.0, sql.end_is_unknown)
     }
 
-    /// The commits there may have been acknowledged by a leader that is lost. Promise P2. A session that is killed lets
-    /// PostgreSQL recover anew.
+    /// The unreplayed WAL may contain commits that a lost leader acknowledged (P2). Killing a
+    /// session makes PostgreSQL restart recovery.
     #[actix::test]
     async fn what_is_not_replayed_is_looked_for_once_in_each_recovery() {
         let node = node();
@@ -107,12 +111,13 @@ mod tests {
             assert_eq!(shown(&node, started, recovery_pid).await, (0x300_0088, false));
         }
         let asked = std::fs::read_to_string(asked).expect("pg_waldump was asked");
-        // A record that the file held before would count without the one that it names.
+        // Otherwise a stale record in a recycled file would be accepted without the preceding
+        // record that it refers to.
         let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
         assert_eq!((asked.matches(range).count(), asked.lines().count()), (3, 3), "{asked}");
     }
 
-    /// Behind the record of a switch there is nothing, for up to a whole segment.
+    /// A WAL switch record is followed by padding of up to a whole segment.
     #[actix::test]
     async fn wal_behind_a_switch_counts() {
         let node = node();
@@ -122,7 +127,7 @@ mod tests {
         assert_eq!(shown(&node, "1", 7).await, (0x300_0088, false));
     }
 
-    /// With segments of 1 GB a standby was not heard in any election until it streamed.
+    /// Otherwise, with 1 GB segments, a standby would miss every election until it streams.
     #[actix::test]
     async fn a_poll_does_not_wait_for_a_long_search() {
         let node = node();
@@ -143,7 +148,8 @@ mod tests {
         assert_eq!(asked.lines().count(), 1, "one search is enough");
     }
 
-    /// A leader that crashed behind a switch of segments came back as a standby five seconds later for it.
+    /// Otherwise a leader that crashed right after a segment switch would rejoin as a standby five
+    /// seconds later.
     #[actix::test]
     async fn no_commit_is_looked_for_behind_the_last_segment() {
         let node = node();

@@ -1,4 +1,5 @@
-//! The settings that wait for a restart, as PostgreSQL and the command line of its postmaster tell.
+//! Determines the settings that are pending a restart, from PostgreSQL and the postmaster's command
+//! line.
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -11,9 +12,10 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Settings that the files change and only a restart brings into force, without those of recovery. PostgreSQL goes on
-/// to count one that was changed in a file and taken out again: it runs with its default, and keeps it. It works out some
-/// defaults at its start, as that of wal_buffers.
+/// Queries the settings that are changed in the files and require a restart, excluding recovery
+/// settings. PostgreSQL keeps flagging a setting that was added to a file and removed again,
+/// although it runs with the default and will keep it. Some defaults, such as that of wal_buffers,
+/// are computed at startup.
 const CHANGED_IN_FILES: &str = "SELECT coalesce(json_object_agg(s.name, json_build_object(
         'old_value', current_setting(s.name), 'new_value', coalesce(f.setting, s.boot_val))), '{}')
     FROM pg_catalog.pg_settings s
@@ -23,17 +25,17 @@ const CHANGED_IN_FILES: &str = "SELECT coalesce(json_object_agg(s.name, json_bui
         AND (f.setting IS NOT NULL OR s.source NOT IN ('default', 'override')
             AND coalesce(s.setting, '') <> coalesce(s.boot_val, ''))";
 
-/// The file that a running server reads its settings from.
+/// Queries the path of a running server's configuration file.
 const READS: &str = "SELECT pg_catalog.current_setting('config_file')";
 
-/// Finds the settings that wait for a restart where `files` were written.
+/// Determines the pending-restart settings after `files` have been written.
 pub async fn pending_restart(context: &Rc<NodeContext>, server: &Server, files: &ConfFiles) {
     context.seen.borrow_mut().settings.arguments.clone_from(&files.arguments);
     find_pending(context, server).await;
 }
 
-/// Finds them again once PostgreSQL has read its files anew: a person may have changed a setting by ALTER
-/// SYSTEM, or restarted it in a pause. Also after a look that failed.
+/// Determines the pending-restart settings again after PostgreSQL has reloaded its files, or after
+/// a failed query. An operator may have used ALTER SYSTEM, or restarted the server during a pause.
 pub async fn keep_pending_restart(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let is_known = {
@@ -46,8 +48,9 @@ pub async fn keep_pending_restart(context: &Rc<NodeContext>) {
     }
 }
 
-/// Notes the settings that wait for a restart, with those that a standby must keep for its primary's sake. Where
-/// PostgreSQL does not answer, those of before stay, and the next housekeeping asks again.
+/// Records the pending-restart settings, including the settings that a standby must keep raised to
+/// match its primary. If PostgreSQL does not respond, the previous list is kept and the next
+/// housekeeping pass retries.
 async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
     let (arguments, loaded) = {
         let seen = context.seen.borrow();
@@ -56,7 +59,7 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
     };
     match pending_on(server, &arguments).await {
         Ok(pending) => {
-            // Just after a reload those of before may have been looked for.
+            // Right after a reload, the query may have checked the previous addresses.
             let own = context.postgresql();
             let wanted = own.map(|own| format!("--listen_addresses={}", own.listen_addresses));
             let is_current = wanted.is_ok_and(|wanted| arguments.contains(&wanted));
@@ -76,8 +79,9 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
     }
 }
 
-/// True where PostgreSQL listens at the new addresses by now: it was started by hand, or the file has those of before
-/// again. Only a look for the present addresses (`is_current`) tells that.
+/// Stores the pending settings and returns true if PostgreSQL now listens on the new addresses,
+/// because it was restarted manually or the file has the previous addresses again. Only a query for
+/// the current addresses (`is_current`) can establish that.
 fn note_pending(
     context: &NodeContext,
     (mut pending, loaded): (Map<String, Value>, Option<String>),
@@ -96,7 +100,8 @@ fn note_pending(
     is_there
 }
 
-/// The settings that wait, by PostgreSQL itself; those on the command line are compared here, as it ignores the file's.
+/// Queries PostgreSQL for the pending-restart settings. Command-line settings are compared here,
+/// because PostgreSQL ignores their values in the files.
 async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String, Value>, Problem> {
     let session = server.session("Surus settings").await?;
     let told = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();

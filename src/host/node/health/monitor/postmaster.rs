@@ -1,4 +1,5 @@
-//! Notices the postmaster's end at once, and that the data of a running server are gone.
+//! Detects immediately when the postmaster exits, and detects when a running server's data
+//! directory disappears.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,24 +9,25 @@ use tokio::sync::Mutex;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking_in_turn;
 
-/// Pause after a failed search for the postmaster.
+/// Retry interval after a failed search for the postmaster.
 const POLL_AGAIN: Duration = Duration::from_millis(500);
-/// Limit for the check of the data directory.
+/// Timeout for the data directory check.
 const DATA_POLL_MAX: Duration = Duration::from_secs(2);
-/// Held by the thread that checks it, also after that limit.
+/// Lock held by the thread that checks the data directory, even after the timeout.
 static DATA_POLL: Mutex<()> = Mutex::const_new(());
 
-/// The postmaster ended.
+/// Notification that the postmaster has exited.
 #[derive(Message, Clone, Copy)]
 #[rtype(result = "()")]
 pub struct PostgresDied;
 
-/// Holds the live postmaster, and notifies the node's flow when it ends.
+/// Keeps a process handle on the running postmaster, and notifies the `node` flow when it exits.
 pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<PostgresDied>) {
     loop {
         let Ok(server) = context.server() else { return };
         let looked = server.hold_postmaster().await;
-        // What was taken for a running server may have been a child of one that had just died.
+        // The process that was taken for a running server may have been a child of a postmaster
+        // that had just died.
         let missing = matches!(looked, Ok(None)) && context.seen.borrow().server.postmaster_alive;
         match looked {
             Ok(None) if missing => died(&context, &node),
@@ -51,7 +53,8 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
     }
 }
 
-/// False when it has to be tried again: without it the guard has only its own search for the server.
+/// Passes the postmaster's PID to the guard. Returns false if this must be retried; without the PID
+/// the guard can only rely on its own process scan.
 fn name_to_guard(context: &NodeContext, pid: i32) -> bool {
     let guard = context.guarding.process.borrow().clone();
     match guard.map_or(Ok(()), |guard| guard.watch(pid)) {
@@ -67,7 +70,7 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
     let expected = {
         let mut seen = context.seen.borrow_mut();
         let number = seen.server.looks.begin();
-        seen.server.looks.is_news(number); // whatever is being asked now answers for a server that is gone
+        seen.server.looks.is_news(number); // discard in-flight polls of the dead server
         (seen.server.postmaster_alive, seen.server.sql, seen.server.data_is_gone) =
             (false, None, false);
         seen.server.sql_failure = None;
@@ -83,9 +86,9 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
     context.wake.poll.notify_one();
 }
 
-/// Checks that the data directory of the running server is still in place. A server goes on for a
-/// while when its directory is removed or replaced, and commits that it acknowledges then are lost.
-/// A disk that does not answer in time proves nothing.
+/// Checks that the running server's data directory is still in place. A server keeps running for a
+/// while after its directory is removed or replaced, and commits that it acknowledges in that time
+/// are lost. A disk that does not respond in time is inconclusive.
 pub async fn watch_data(context: &Rc<NodeContext>) {
     look_at_data(context, DATA_POLL_MAX).await;
 }
@@ -124,7 +127,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
     use surus_pure::postgres::state::PgState;
 
-    /// True once it was told.
+    /// Records whether the flow has been notified.
     #[derive(Default)]
     struct Flow(Rc<Cell<bool>>);
 
@@ -139,7 +142,7 @@ mod tests {
         }
     }
 
-    /// A standby that died would be shown as following until something else happens.
+    /// Otherwise a dead standby would be shown as following until some other event occurs.
     #[actix::test]
     async fn the_flow_of_the_node_is_told_of_the_end() {
         let node = MadeUp::new("");
@@ -155,7 +158,8 @@ mod tests {
         assert!(others.await.is_ok(), "so are the other members");
     }
 
-    /// A person may start it, in a pause: it would be shown as stopped, and its guard not be told of it.
+    /// An operator may start the server during a pause. It must not be shown as stopped, and the
+    /// guard must learn its PID.
     #[actix::test]
     async fn a_server_that_is_found_counts_as_running() {
         let node = MadeUp::new("");
@@ -177,7 +181,7 @@ mod tests {
         assert_eq!(guard.named(), running.pid().unsigned_abs());
     }
 
-    /// The process that was held may have been a child, which ended with its postmaster.
+    /// The tracked process may have been a child that exited together with its postmaster.
     #[actix::test]
     async fn a_server_that_is_found_no_more_has_died() {
         let node = MadeUp::new("");
@@ -190,7 +194,7 @@ mod tests {
         assert!(!seen.server.postmaster_alive && seen.server.died_at.is_some());
     }
 
-    /// An operation that stops it accounts for its end.
+    /// An operation that stops the server handles its exit.
     #[actix::test]
     async fn an_end_within_an_operation_is_expected() {
         let node = MadeUp::new("");
@@ -201,7 +205,7 @@ mod tests {
         assert!(seen.server.died_at.is_none() && seen.server.sql.is_none());
     }
 
-    /// The next one would be shown as running while it starts.
+    /// Otherwise the next server would be shown as running while it is still starting.
     #[actix::test]
     async fn a_refused_login_is_forgotten_with_its_server() {
         let node = MadeUp::new("");
@@ -211,7 +215,8 @@ mod tests {
         assert_eq!(node.context.pg_state(), PgState::Starting);
     }
 
-    /// Commits that are acknowledged without files are lost. A look that fails proves nothing.
+    /// Commits that are acknowledged after the files are gone are lost. A failed check is
+    /// inconclusive.
     #[actix::test]
     async fn data_that_are_gone_under_a_running_server_are_noticed() {
         let node = MadeUp::new("");
@@ -230,7 +235,8 @@ mod tests {
         assert!(!gone(true).await && !node.is_woken().await);
     }
 
-    /// On a disk that hangs each look would keep a thread, until none is left for anything else.
+    /// Otherwise, on a hanging disk, each check would occupy a thread until none is left for other
+    /// work.
     #[actix::test]
     async fn data_are_looked_at_again_once_the_last_look_has_ended() {
         let node = MadeUp::new("");
@@ -243,7 +249,7 @@ mod tests {
         assert!(node.context.seen.borrow().server.data_is_gone);
     }
 
-    /// The server that is started next would be taken for the one before.
+    /// Otherwise the next server would be confused with the previous one.
     #[actix::test]
     async fn a_question_to_a_server_that_has_died_is_answered_too_late() {
         let node = MadeUp::new("");

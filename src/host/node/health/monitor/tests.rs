@@ -8,7 +8,7 @@ use crate::postgres::testing::{listening, telling};
 use surus_pure::cluster::state::Pause;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// A leader that hands over asks every 50 ms; a poll under load takes longer than that.
+/// During a switchover the leader requests facts every 50 ms, but a poll under load takes longer.
 #[test]
 fn questions_that_wait_are_answered_by_one_poll() {
     let (ask, mut words) = mpsc::unbounded_channel();
@@ -20,7 +20,7 @@ fn questions_that_wait_are_answered_by_one_poll() {
     assert!(words.try_recv().is_err());
 }
 
-/// Load balancers go by the last poll.
+/// Load balancers rely on the last poll.
 #[actix::test]
 async fn a_long_loop_wait_makes_no_poll_rarer() {
     let node = MadeUp::new("");
@@ -33,7 +33,8 @@ async fn a_long_loop_wait_makes_no_poll_rarer() {
     }
 }
 
-/// Without an answer it is shown in an unknown state, and load balancers take it out of service.
+/// Without a response the server's state is shown as unknown, and load balancers take it out of
+/// service.
 /// Spec: PR-10.
 #[actix::test]
 async fn a_busy_server_may_take_half_of_retry_timeout() {
@@ -51,7 +52,7 @@ async fn a_busy_server_may_take_half_of_retry_timeout() {
     assert!(login.contains("-c statement_timeout=5000"), "{login}");
 }
 
-/// By that the others tell how far the leader before was followed.
+/// The other members use this to determine how far the previous leader was followed.
 #[actix::test]
 async fn a_primary_says_where_its_timeline_began() {
     let node = MadeUp::new("");
@@ -73,7 +74,8 @@ async fn a_primary_says_where_its_timeline_began() {
     assert_eq!(left(&node.context, &sql).await, switch, "another copy has another timeline 3");
 }
 
-/// No member would be told that the disk hangs, and no other one would lead.
+/// Otherwise the hanging disk would not be reported to any member, and no other member would take
+/// over.
 #[test]
 fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
     let runtime = || {
@@ -83,7 +85,7 @@ fn a_disk_that_hangs_does_not_hold_up_the_thread_that_polls() {
     actix::System::with_tokio_rt(runtime).block_on(async {
         let node = MadeUp::new("");
         let (answers, disk) = std::sync::mpsc::channel::<()>();
-        tokio::task::spawn_blocking(move || disk.recv().ok()); // the only thread for files
+        tokio::task::spawn_blocking(move || disk.recv().ok()); // occupies the only blocking thread
         let sql = SqlFacts { timeline: 3, ..SqlFacts::default() };
         let looks = tokio::time::timeout(Duration::from_millis(20), left(&node.context, &sql));
         assert!(looks.await.is_err(), "it read the file itself");
@@ -115,7 +117,7 @@ async fn the_poll_that_began_last_says_what_postgresql_is() {
     assert_eq!(known(), (Role::Replica, false, false), "it has ended meanwhile");
 }
 
-/// Made a standby again, it would follow with rows that no other node has.
+/// Otherwise, once it is a standby again, it would follow with rows that no other node has.
 #[actix::test]
 async fn a_poll_that_finds_a_second_primary_notes_it() {
     let node = MadeUp::new("");
@@ -131,7 +133,7 @@ async fn a_poll_that_finds_a_second_primary_notes_it() {
     assert!(!sql.names_are_ours, "a person has set n9: the log counts on no such standby");
 }
 
-/// The arbiter would take what it wrote for a leader's commits. Promise P2.
+/// Otherwise the arbiter would mistake the standby's own writes for a leader's commits (P2).
 #[actix::test]
 async fn a_poll_tells_that_a_standby_was_a_second_primary() {
     let node = MadeUp::new("");
@@ -145,7 +147,7 @@ async fn a_poll_tells_that_a_standby_was_a_second_primary() {
     assert!(sql.is_beside());
 }
 
-/// The session of before may still be open, at a server that is about to end.
+/// The previous session may still be open to a server that is about to exit.
 #[actix::test]
 async fn a_poll_asks_where_the_server_listens_by_now() {
     let node = MadeUp::new("");
@@ -169,7 +171,7 @@ fn a_failure_is_told_when_it_changes_and_when_it_ends() {
     assert_eq!(change(None, None, true), None);
 }
 
-/// The flows decide by it.
+/// The flows' decisions depend on the server's state.
 #[actix::test]
 async fn a_cycle_follows_at_once_where_the_server_has_changed() {
     let node = MadeUp::new("");
@@ -190,7 +192,7 @@ async fn a_cycle_follows_at_once_where_the_server_has_changed() {
 async fn postgresqls_log_is_looked_at_by_one_task_at_a_time() {
     let node = MadeUp::new("");
     let is_busy = || node.context.seen.borrow().upkeep.shortens_log;
-    // Each task has the context as well.
+    // Each task holds a reference to the context.
     let owners = Rc::strong_count(&node.context);
     for _ in 0..2 {
         keep_log_short(&node.context);

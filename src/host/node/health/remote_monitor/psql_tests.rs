@@ -1,4 +1,5 @@
-//! What is asked of a remote, and what follows from its answers: by a shell script in the place of psql.
+//! Tests the queries sent to a remote and the handling of its responses, using a shell script in
+//! place of psql.
 use std::fs;
 
 use serde_json::{Value, json};
@@ -10,8 +11,8 @@ use surus_pure::cluster::state::Initialize;
 
 const IDENTITY: &str = "7000000000000000007";
 
-/// `psql` for remotes: no server answers at 10.1.0.1, and a standby does at 10.1.0.2. While the
-/// file `taken` exists, another server streams by the slot.
+/// A fake `psql` for remotes. No server responds at 10.1.0.1, and a standby responds at 10.1.0.2.
+/// While the file `taken` exists, another server is streaming through the slot.
 const PSQL: &str = r#"echo "$*" >> DIR/asked
 case "$*" in
 *10.1.0.1*) exit 2;;
@@ -77,7 +78,7 @@ async fn a_slot_that_stays_in_use_is_told_until_it_is_free() {
     assert_eq!(look().await, (0, 0, 0), "it streams by the slot");
 }
 
-/// No standby would stream by it, and it would hold the other site's WAL until the disk is full.
+/// No standby would use the slot, and it would retain the other site's WAL until the disk is full.
 #[actix::test]
 async fn no_slot_is_made_on_the_remote_where_none_are_used() {
     let node = node("10.1.0.3");
@@ -88,7 +89,7 @@ async fn no_slot_is_made_on_the_remote_where_none_are_used() {
     assert_eq!(asked(&node, CREATE), 0);
 }
 
-/// Else a standby's data would be replaced by those of another cluster.
+/// Otherwise a standby's data would be replaced with that of a different cluster.
 #[actix::test]
 async fn another_cluster_is_never_followed() {
     let node = node("10.1.0.3");

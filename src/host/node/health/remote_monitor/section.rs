@@ -1,4 +1,5 @@
-//! The section `standby_cluster` of a change: it must name neither another cluster nor a member of this one.
+//! Validates the `standby_cluster` section of a configuration change. It must point neither to a
+//! different cluster nor to a member of this cluster.
 use std::rc::Rc;
 
 use serde_json::Value;
@@ -11,11 +12,11 @@ use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::{Dynamic, HostPort, StandbyCluster};
 use surus_pure::problem::{Problem, problem};
 
-/// Checks the section `standby_cluster` of a change to the dynamic configuration. A remote that
-/// does not answer may only be down, and is accepted.
+/// Checks the `standby_cluster` section of a change to the dynamic configuration. A remote that
+/// does not respond is accepted, because it may merely be down.
 ///
 /// # Errors
-/// The remote is another cluster, or a member of this one.
+/// Returns an error if the remote is a different cluster or a member of this cluster.
 pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
     if !change["standby_cluster"].is_object() {
         return Ok(());

@@ -4,7 +4,7 @@ use super::*;
 use crate::node::testing::MadeUp;
 use surus_pure::cluster::facts::sql::SqlFacts;
 
-/// Else a copy would be begun without a source, or of another cluster.
+/// Otherwise a base backup would start without a source, or from a different cluster.
 #[actix::test]
 async fn a_remote_that_does_not_answer_is_not_known_to_be_ours() {
     let node = MadeUp::new("");

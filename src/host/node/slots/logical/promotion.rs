@@ -1,4 +1,5 @@
-//! Logical slots at a promotion: copies that are not ready are dropped before a consumer finds them.
+//! Handles logical slots during a promotion: copies that are not ready are dropped before a
+//! consumer can use them.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,16 +15,18 @@ use surus_pure::config::Decoding;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
-/// Longest time in ms for which a new leader is asked for its slots, before clients are sent to it all the same.
+/// Maximum time in ms to wait for a new leader to report its slots. After that, clients are routed
+/// to it regardless.
 const ANSWER_MS_MAX: Millis = 5_000;
-/// Pause between two of these questions.
+/// Interval between polls for the new leader's slots.
 const ANSWER_PAUSE: Duration = Duration::from_millis(50);
 
-/// Time for [`drop_unready`]: it holds up the promotion.
+/// Timeout for [`drop_unready`], which delays the promotion.
 const DROP_MAX: Duration = Duration::from_secs(1);
 
-/// Before a promotion to this timeline: drops the copies that [`judge`] would drop after it. A consumer that looks for
-/// the server that takes writes is there at the first moment. What fails here is left to [`lead_on`].
+/// Before a promotion to `timeline`, drops the slot copies that [`evaluate_slots`] would drop
+/// afterwards, because a consumer that searches for the writable server connects immediately.
+/// Failures are left to [`check_slots_after_promotion`].
 pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
     let Some(useless) = unready(context, timeline) else { return };
     let dropping = async {
@@ -36,7 +39,8 @@ pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32)
     tokio::time::timeout(DROP_MAX, dropping).await.ok();
 }
 
-/// Drops a copy, and notes that: one of this name that is there after the promotion was made by its consumer.
+/// Drops a slot copy and records the drop. A slot of the same name that exists after the promotion
+/// was therefore created by its consumer.
 async fn drop_ahead(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
     if !server.drop_slot(name).await? {
         return Err("a client uses it".into());
@@ -55,7 +59,8 @@ fn tell_lost(name: &str) {
     );
 }
 
-/// The copies here that would not be ready once this standby leads on that timeline; `None`: that is not known.
+/// Returns the local slot copies that would not be ready once this standby leads on `timeline`, or
+/// `None` if that is unknown.
 fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
     let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery)?;
     let left = Some(Switch { timeline: sql.timeline, at: sql.position() });
@@ -66,14 +71,14 @@ fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
     Some(useless.into_iter().filter(|name| !is_kept(context, name)).collect())
 }
 
-/// The operator wants this slot at any price.
+/// Returns true if the operator has set `keep_unready` for this slot.
 fn is_kept(context: &NodeContext, name: &str) -> bool {
     let dynamic = context.dynamic();
     dynamic.permanent_slots.iter().any(|slot| slot.keep_unready && slot.name == name)
 }
 
-/// After a promotion, before clients are sent here: as [`judge`], on what is there by now. A failed
-/// step is repeated with the housekeeping, which is due at once then.
+/// Runs [`evaluate_slots`] on the current slots after a promotion, before clients are routed to
+/// this node. After a failure, housekeeping is triggered immediately and retries.
 pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
     let wanted = wanted(&context.dynamic());
     if wanted.is_empty() && known(context) == Ok(Known::default()) {
@@ -90,7 +95,8 @@ pub async fn lead_on(context: &Rc<NodeContext>, server: &Server) {
     }
 }
 
-/// The facts about the server that was just promoted. It may be too busy for the first poll.
+/// Returns the facts of the newly promoted server. Polls repeatedly, because the server may be too
+/// busy to answer the first poll.
 async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
     let begun = clock::now();
     loop {
@@ -106,8 +112,9 @@ async fn as_leader(context: &Rc<NodeContext>) -> Result<SqlFacts, Problem> {
     }
 }
 
-/// Drops copies that are not ready at a promotion, and names the slots whose consumers have to begin
-/// anew. They are not made again by themselves: a consumer would miss changes without a word.
+/// Drops the slot copies that are not ready at a promotion, and logs the slots whose consumers must
+/// resynchronize. These slots are not recreated automatically, because a consumer would silently
+/// miss changes.
 pub(super) async fn judge(
     context: &NodeContext,
     server: &Server,
@@ -151,7 +158,7 @@ mod tests {
     use crate::operations::promote::promote;
     use crate::postgres::testing::answering;
 
-    /// This replica has a copy of its leader's slot with which no consumer could go on.
+    /// Gives the replica a copy of its leader's slot from which no consumer could resume.
     async fn copy_unready(node: &MadeUp, server: &Server) {
         let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
         node.configure(&json!({"slots": {"cdc": logical}}));
@@ -160,7 +167,8 @@ mod tests {
         remember(&node.context, server, copied).await.expect("it is noted");
     }
 
-    /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer comes at once.
+    /// PostgreSQL may be too busy for the first poll after a promotion, and a consumer connects
+    /// immediately.
     #[actix::test]
     async fn copies_are_judged_as_soon_as_the_new_leader_answers() {
         let node = MadeUp::new("");
@@ -176,7 +184,7 @@ mod tests {
         assert!(context.wake.housekeeping.get(), "no PostgreSQL is here to drop it");
     }
 
-    /// A consumer that looks for the server that takes writes would have gone on with it.
+    /// Otherwise a consumer that searches for the writable server would resume from the copy.
     /// Spec: SL-48.
     #[actix::test]
     async fn a_copy_that_is_not_ready_is_gone_before_the_promotion() {
@@ -215,7 +223,7 @@ mod tests {
         assert!(known(&node.context).expect("it is noted").is_lost("cdc"));
     }
 
-    /// It was taken for one that the consumer had made, and stayed.
+    /// The copy must not be mistaken for a slot that the consumer created, and kept.
     /// Spec: SL-48.
     #[actix::test]
     async fn a_copy_that_a_client_uses_is_dropped_when_it_is_free() {
@@ -225,7 +233,7 @@ mod tests {
         let server = context.server().expect("it has one");
         copy_unready(&node, &server).await;
         let sql = SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() };
-        // Before the promotion it is left as it is.
+        // Before the promotion, the active copy is left unchanged.
         node.answer(SqlFacts { in_recovery: true, timeline: 1, ..sql.clone() });
         drop_unready(context, &server, 2).await;
         for _ in 0..2 {
@@ -234,7 +242,7 @@ mod tests {
         }
     }
 
-    /// The operator knows that no table was altered, and the consumer could not begin anew.
+    /// The operator knows that no table was altered, and the consumer is unable to resynchronize.
     /// Spec: SL-48.
     #[actix::test]
     async fn a_copy_that_is_not_ready_stays_where_the_operator_wants_it() {
@@ -256,7 +264,7 @@ mod tests {
         assert!(known.is_lost("cdc") && known.is_ready("kept"));
     }
 
-    /// What it has said as a standby tells nothing of the slots that it has now.
+    /// Facts that the server reported as a standby do not describe its current slots.
     #[actix::test]
     async fn a_new_leader_is_judged_by_an_answer_since_its_promotion() {
         let node = MadeUp::new("");

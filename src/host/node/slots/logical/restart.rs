@@ -1,4 +1,4 @@
-//! The restart by which copied logical slots take effect on a replica.
+//! Restarts a replica so that copied logical slots take effect.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -7,17 +7,18 @@ use crate::postgres::Server;
 use surus_pure::cluster::Millis;
 use surus_pure::problem::Problem;
 
-/// Restarts this replica for the slots that wait for it, one replica after the other, and only while
-/// no client runs a statement here. Any other restart puts them into place as well.
+/// Restarts this replica for its staged slots. Replicas restart one at a time, and only while no
+/// client is running a statement on them. Any other restart also installs the slots.
 pub(super) async fn restart_for_slots(
     context: &Rc<NodeContext>,
     server: &Server,
     waits: &[&str],
 ) -> Result<(), Problem> {
     let (now, view) = (clock::now(), context.view());
-    // A silent member holds up no restart, whatever it did last.
+    // An unreachable member does not block the restart, whatever it last reported.
     let others = context.reports(&view).others();
-    // Without a majority the leader names no other standby for commits that would wait for this one.
+    // Without a majority, the leader cannot select another synchronous standby for the commits that
+    // would wait for this replica.
     let (own, rests) = (context.id, view.cluster.is_paused() || view.lease.failsafe);
     let is_due = {
         let restarts = &mut context.seen.borrow_mut().upkeep.logical.restarts;
@@ -43,7 +44,7 @@ pub(super) async fn restart_for_slots(
     Ok(())
 }
 
-/// Orders the restart; the next one for the same slots has to wait.
+/// Requests the restart and records it, so that another restart for the same slots is delayed.
 fn order(context: &NodeContext, waits: &[&str], now: Millis) {
     context.seen.borrow_mut().upkeep.logical.restarts.note(waits, now);
     context.asked.requests.borrow_mut().restart = true;
@@ -59,8 +60,8 @@ mod tests {
     use surus_pure::cluster::facts::{Facts, Phase};
     use surus_pure::cluster::state::Pause;
 
-    /// One replica after the other, that with the smallest id first. Where its turn has come PostgreSQL is asked
-    /// for busy clients, and does not answer here.
+    /// Replicas restart one at a time, lowest ID first. When this replica is next, PostgreSQL is
+    /// queried for active clients, which fails in this test.
     #[actix::test]
     async fn a_replica_restarts_for_its_slots_in_its_turn() {
         let node = MadeUp::new("");
@@ -86,13 +87,13 @@ mod tests {
         assert_eq!(restart_for_slots(&node.context, &server, &[]).await, Ok(()), "none waits");
     }
 
-    /// Slots that are there are moved on; to copy another one has time.
+    /// Existing slots are still advanced; copying a new slot can wait.
     /// Spec: FS-6.
     #[actix::test]
     async fn no_replica_restarts_for_its_slots_without_a_majority() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("it has one");
-        // PostgreSQL is asked for busy clients before a restart, and does not answer here.
+        // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |failsafe: bool| {
             node.see(|view| view.lease.failsafe = failsafe);
             restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()
@@ -100,13 +101,14 @@ mod tests {
         assert!(restarts(false).await && !restarts(true).await);
     }
 
-    /// Readers of the only replica would be cut off at a time that the operator has not chosen.
+    /// Otherwise readers of the only replica would be disconnected at a time that the operator did
+    /// not choose.
     /// Spec: SL-46.
     #[actix::test]
     async fn copies_wait_for_the_operators_restart_where_they_are_to() {
         let node = MadeUp::new("");
         let server = node.context.server().expect("it has one");
-        // PostgreSQL is asked for busy clients before a restart, and does not answer here.
+        // A restart is preceded by a query for active clients, which fails in this test.
         let restarts = async |slots_copy: &str| {
             node.configure(&serde_json::json!({ "slots_copy": slots_copy }));
             restart_for_slots(&node.context, &server, &["cdc"]).await.is_err()

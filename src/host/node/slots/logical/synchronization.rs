@@ -32,8 +32,8 @@ pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
     !is_on("hot_standby_feedback") || !is_on("sync_replication_slots")
 }
 
-/// Assigns the local slots to the worker or to Surus before a start as a standby. After a failure,
-/// [`drop_superseded`] removes the slots that block the worker.
+/// Assigns each local slot either to the worker or to Surus before a start as a standby. After a
+/// failure, [`drop_superseded`] removes the slots that block the worker.
 pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
     let (own, plan) = (server.clone(), plan(context));
     let work = server.held.changing(move || own.set_synced_flags(&plan)).await;
@@ -44,7 +44,8 @@ pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
     }
 }
 
-/// Returns the names of the non-permanent slots that block the worker. A pause drops no slot.
+/// Returns the names of the non-permanent slots that block the worker. No slot is dropped while the
+/// cluster is paused.
 pub(super) fn superseded(context: &NodeContext) -> Vec<String> {
     let (view, own) = (context.view(), (context.id, context.never_leads()));
     let (dynamic, seen) = (context.dynamic(), context.seen.borrow());

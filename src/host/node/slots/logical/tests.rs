@@ -1,4 +1,4 @@
-//! Logical slots over a change of the leader, on a node without PostgreSQL.
+//! Tests logical slots across a leader change, on a node without PostgreSQL.
 use serde_json::json;
 
 use super::*;
@@ -12,12 +12,13 @@ pub(super) fn slot(name: &str) -> Slot {
     Slot { name: name.into(), catalog_xmin: 5, ..Slot::default() }
 }
 
-/// A new version: nothing is copied by hand.
+/// Returns the facts of a PostgreSQL 17 standby, where Surus need not copy slots itself.
 pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
     SqlFacts { in_recovery: true, server_version: 170_000, slots, ..SqlFacts::default() }
 }
 
-/// n2 leads and has two of three slots; one of them was copied here before this node leads.
+/// n2 is the leader and has two of three slots. One of them is copied to this node before it
+/// becomes leader.
 #[actix::test]
 async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
     let node = MadeUp::new("");
@@ -46,8 +47,8 @@ async fn a_slot_that_did_not_follow_the_leader_is_not_made_anew() {
     assert_eq!(missing, [false, false, true]);
 }
 
-/// The slot is from a time as leader, and PostgreSQL puts its own copy there only later: until then another
-/// replica is the better leader.
+/// The slot is left over from this node's time as leader, and PostgreSQL replaces it with a
+/// synchronized copy only later. Until then another replica is the better candidate.
 #[actix::test]
 async fn a_copy_that_is_dropped_is_not_ready() {
     let (node, server) = with_ready_copy().await;
@@ -60,7 +61,7 @@ async fn a_copy_that_is_dropped_is_not_ready() {
     assert_eq!(count_ready(context), 0);
 }
 
-/// A replica of n2, whose copy of the slot stands where n2's slot stands.
+/// Returns a replica of n2 whose slot copy is at the same LSN as n2's slot.
 async fn with_ready_copy() -> (MadeUp, Server) {
     let node = MadeUp::new("");
     let context = &node.context;
@@ -72,12 +73,12 @@ async fn with_ready_copy() -> (MadeUp, Server) {
     (node, server)
 }
 
-/// The slot `cdc`, confirmed up to this position.
+/// Returns the slot `cdc`, confirmed up to the given LSN.
 fn at(position: u64) -> Slot {
     Slot { confirmed_flush_lsn: Lsn(position), ..slot("cdc") }
 }
 
-/// This member leads and is the replica's source; nothing listens at its address.
+/// Makes n2 the leader and the replica's upstream. Nothing listens at its address.
 fn n2_leads(node: &MadeUp) {
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
     node.configure(&json!({"slots": {"cdc": logical}}));
@@ -102,7 +103,8 @@ fn before_17(slots: Vec<Slot>) -> SqlFacts {
     SqlFacts { server_version: 150_000, ..standby(slots) }
 }
 
-/// Before version 17 PostgreSQL copies and moves no slot by itself. None is here to be asked.
+/// Before version 17, PostgreSQL does not copy or advance slots itself. No server is running in
+/// this test, so every attempt fails.
 #[actix::test]
 async fn slots_are_copied_and_moved_where_postgresql_does_not() {
     let node = MadeUp::new("");
@@ -122,7 +124,7 @@ async fn slots_are_copied_and_moved_where_postgresql_does_not() {
     assert!(!is_useless("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
 }
 
-/// Whether something is to be done: no PostgreSQL is here to do it.
+/// Returns true if slot maintenance has work to do, which fails because no PostgreSQL is running.
 async fn is_due(node: &MadeUp, sql: SqlFacts) -> bool {
     node.answer(sql);
     see_to_slots(&node.context).await.is_err()
@@ -143,7 +145,7 @@ async fn a_leader_makes_slots_and_a_replica_that_may_lead_copies_them() {
     assert!(!is_due(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
 }
 
-/// It holds WAL, and no consumer can go on with it.
+/// The slot retains WAL, and no consumer can resume from it.
 #[actix::test]
 async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
     let node = MadeUp::new("");
@@ -167,7 +169,7 @@ async fn a_slot_of_a_former_leader_is_dropped_unless_there_is_a_pause() {
     assert!(is_busy(), "one is wanted");
 }
 
-/// Its consumer would miss changes without a word.
+/// Otherwise the consumer would silently miss changes.
 #[actix::test]
 async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
     let node = MadeUp::new("");
@@ -183,7 +185,7 @@ async fn a_new_leader_gives_up_the_slots_that_did_not_follow() {
     assert!(is_lost());
 }
 
-/// They were read for this start, and are out of date at the next one.
+/// Staged slots were fetched for this start and would be stale at the next one.
 #[actix::test]
 async fn copies_that_wait_for_a_start_are_used_up_by_it() {
     let node = MadeUp::new("");
@@ -194,7 +196,7 @@ async fn copies_that_wait_for_a_start_are_used_up_by_it() {
     assert!(!staged.exists());
 }
 
-/// Until it is stored a replica whose copy is ready goes first.
+/// Even before the state is stored, a replica with a ready copy must be preferred.
 #[actix::test]
 async fn what_cannot_be_stored_about_a_slot_counts_all_the_same() {
     let (node, server) = with_ready_copy().await;

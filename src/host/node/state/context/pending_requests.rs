@@ -1,4 +1,4 @@
-//! Orders of operators that a node has not carried out yet.
+//! Operator requests that the node has not carried out yet.
 use std::cell::RefCell;
 
 use tokio::sync::oneshot;
@@ -11,24 +11,25 @@ use surus_pure::problem::Problem;
 /// Channel for the outcome of a restart.
 pub type RestartReply = oneshot::Sender<Result<(), Problem>>;
 
-/// Orders of operators that are not carried out yet.
+/// Pending operator requests.
 #[derive(Default)]
 pub struct Asked {
-    /// Orders that the flow `node` has not taken up yet.
+    /// Requests that the `node` flow has not picked up yet.
     pub requests: RefCell<OperatorRequests>,
-    /// Channel for the outcome of the restart that was ordered; `None`: no client waits for one.
+    /// Channel for the outcome of the requested restart; `None` if no client is waiting.
     pub restart_reply: RefCell<Option<RestartReply>>,
-    /// A restart at a later time.
+    /// The scheduled restart.
     pub scheduled_restart: RefCell<ScheduledRestart>,
-    /// Held while the file is read again and put into force.
+    /// Lock held while the configuration file is reloaded and applied.
     pub reloading: tokio::sync::Mutex<()>,
 }
 
 impl Asked {
-    /// Orders a restart of PostgreSQL.
+    /// Requests a restart of PostgreSQL.
     ///
     /// # Errors
-    /// Another client waits for one: the channel, and Patroni's words for it.
+    /// Returns the channel and Patroni's error message if another client is already waiting for a
+    /// restart.
     pub fn order_restart(&self, reply: RestartReply) -> Result<(), (RestartReply, Problem)> {
         let mut kept = self.restart_reply.borrow_mut();
         if kept.as_ref().is_some_and(|first| !first.is_closed()) {
@@ -39,10 +40,11 @@ impl Asked {
         Ok(())
     }
 
-    /// Orders that the data is replaced by a new copy. With `force` the order replaces one that waits.
+    /// Requests that the replica be reinitialized. With `force`, the request replaces a pending
+    /// one.
     ///
     /// # Errors
-    /// Another one waits: Patroni's words for it.
+    /// Returns Patroni's error message if another request is pending.
     pub fn order_copy(&self, force: bool, build: ReinitOptions) -> Result<(), Problem> {
         let mut requests = self.requests.borrow_mut();
         if requests.reinitialize && !force {

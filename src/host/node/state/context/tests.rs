@@ -4,7 +4,7 @@ use super::*;
 use crate::node::testing::MadeUp;
 use surus_pure::operation::ReinitOptions;
 
-/// The first client was told that the daemon is stopping.
+/// Otherwise the first client would get the error that the daemon is stopping.
 /// Spec: CL-16.
 #[test]
 fn a_second_order_leaves_the_first_as_it_is() {
@@ -25,7 +25,7 @@ fn a_second_order_leaves_the_first_as_it_is() {
     assert!(asked.order_copy(true, ReinitOptions::default()).is_ok());
 }
 
-/// On a full disk two of them took turns, and each cycle logged both.
+/// On a full disk two warnings alternate, and every HA loop iteration would log both.
 #[actix::test]
 async fn a_warning_is_logged_once_though_others_come_between() {
     let node = MadeUp::new("");
@@ -35,7 +35,7 @@ async fn a_warning_is_logged_once_though_others_come_between() {
     assert!(warnings.is_new("no guard", Instant::now()));
 }
 
-/// A cancelled operation ends when its successor may have begun.
+/// A cancelled operation may be dropped after its successor has started.
 #[actix::test]
 async fn a_state_is_shown_until_the_operation_that_set_it_ends() {
     let node = MadeUp::new("");
@@ -47,7 +47,7 @@ async fn a_state_is_shown_until_the_operation_that_set_it_ends() {
     assert_eq!(node.context.pg_state(), PgState::Stopped);
 }
 
-/// Else all that waits for a change of the cluster would take a core for itself.
+/// Otherwise every task that waits for a cluster change would spin on a CPU core.
 #[actix::test]
 async fn a_pause_ends_with_the_next_view_and_not_with_the_last() {
     let node = MadeUp::new("");
@@ -71,7 +71,8 @@ async fn a_server_is_reached_at_the_address_of_its_last_start() {
     assert_eq!(port(), 5432);
 }
 
-/// Its standbys went to the new port at once, where nothing listened before the restart.
+/// Otherwise standbys would switch to the new port immediately, where nothing listens until the
+/// restart.
 #[actix::test]
 async fn others_reach_a_running_server_where_it_listens() {
     let node = MadeUp::new("");

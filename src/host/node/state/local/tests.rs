@@ -1,7 +1,8 @@
 use super::*;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 
-/// Else a standby would count that lacks what was acknowledged under other names.
+/// Otherwise a standby could qualify although it lacks commits that were acknowledged under other
+/// names.
 #[test]
 fn a_timeline_is_clean_while_commits_waited_for_no_standby() {
     let taken = |first: &str, timeline: u32, names: &str, in_recovery: bool| {

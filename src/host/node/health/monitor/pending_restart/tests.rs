@@ -6,7 +6,7 @@ use crate::node::testing::MadeUp;
 use crate::postgres::testing::answering;
 use surus_pure::cluster::facts::sql::SqlFacts;
 
-/// After one question without an answer none was shown until PostgreSQL had read its files once more.
+/// Otherwise, after one failed query, no pending setting would be shown until the next reload.
 #[actix::test]
 async fn settings_that_wait_are_asked_for_until_they_are_known() {
     let node = MadeUp::new("");
@@ -24,7 +24,8 @@ async fn settings_that_wait_are_asked_for_until_they_are_known() {
     assert_eq!(shown("at 2", "{}").await, "port", "it has read no file since");
 }
 
-/// With another `config_base_name` it took no change any more, and no operator was told. Rule PR-8.
+/// Otherwise, with a different `config_base_name`, the server would silently ignore all further
+/// changes. Rule PR-8.
 #[actix::test]
 async fn a_server_that_reads_other_files_waits_for_a_restart() {
     let node = MadeUp::new("");
@@ -45,7 +46,8 @@ async fn a_server_that_reads_other_files_waits_for_a_restart() {
     assert!(waits(&server.data_dir.join("main.conf")).await);
 }
 
-/// Just after a reload the addresses of before were looked for, and the standbys sent to the new ones.
+/// Otherwise, right after a reload, a check of the previous addresses would send the standbys to
+/// the new ones.
 #[actix::test]
 async fn new_addresses_count_once_postgresql_was_asked_for_them() {
     let node = MadeUp::new("");
