@@ -1,4 +1,5 @@
-//! Creation of a cluster: initdb or the restore of a custom method, its recovery, its first roles.
+//! Bootstraps a cluster: runs initdb or a custom restore method, performs recovery, and creates the
+//! initial roles.
 pub mod retry;
 
 use std::rc::Rc;
@@ -22,7 +23,7 @@ use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for the postmaster to write its lock file; recovery may take longer.
+/// Timeout for the postmaster to write its lock file. Recovery may take longer.
 const STANDING_MAX: Duration = Duration::from_secs(120);
 
 fn bootstrap(context: &NodeContext) -> Bootstrap {
@@ -38,12 +39,14 @@ fn ran(program: &str, output: Output) -> Report {
     Report::Ran(Ran { program: program.to_string(), code: output.code, tail: output.tail })
 }
 
-/// Runs initdb or the custom method. Precondition: the data directory is empty, or holds an
-/// unfinished creation. That is removed first; a finished restore of another method is moved aside.
-/// A finished restore of the same method is kept, and the method is not run again.
+/// Runs initdb or the custom method. Precondition: the data directory is empty or holds an
+/// unfinished bootstrap. An unfinished bootstrap is removed first, and a completed restore by
+/// another method is moved aside. A completed restore by the same method is kept, and the method is
+/// not run again.
 ///
 /// # Errors
-/// The directory holds other data, the port is in use (initdb only), or the program failed.
+/// Returns an error if the directory holds foreign data, the port is in use (initdb only), or the
+/// command failed.
 pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let config = context.config();
@@ -65,11 +68,11 @@ pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<R
     Ok(ran(&method.name, output))
 }
 
-/// Empties the data directory. A finished restore of another method is moved aside for inspection.
+/// Empties the data directory. A completed restore by another method is moved aside for inspection.
 async fn empty(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem> {
     let done = match server.bootstrap_marker()? {
         Some(bootstrap_marker) if bootstrap_marker.is_worth_keeping() => {
-            // Not as `failed`: of those only the first few are kept.
+            // Avoid the suffix `failed`, because only the first few such directories are kept.
             data_directory::move_aside(context, "failed_bootstrap").await
         }
         _ => data_directory::clear(context, WipePermission::OwnLeftovers).await,
@@ -90,7 +93,8 @@ async fn initdb(context: &Rc<NodeContext>, server: &Server) -> Result<Report, Pr
     Ok(ran(INITDB, output))
 }
 
-/// Refuses a port that is in use: the start would fail only after all of initdb.
+/// Returns an error if the port is in use. Otherwise the start would fail only after initdb has
+/// finished.
 fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     let host = own.listen_addresses.split(',').next().map(str::trim).unwrap_or_default();
     let host = if matches!(host, "" | "*") { "0.0.0.0" } else { host };
@@ -103,7 +107,8 @@ fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     }
 }
 
-/// Appends `bootstrap.pg_hba` to the lines that are there, once, unless `postgresql.pg_hba` replaces them all.
+/// Appends `bootstrap.pg_hba` once to the existing rules, unless `postgresql.pg_hba` replaces all
+/// of them.
 async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), Problem> {
     let given = context.settings().in_role(Role::Primary);
     let replaced = given.pg_hba.is_some() || given.parameter("hba_file").is_some();
@@ -112,7 +117,8 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
     }
     let server = context.server()?;
     let path = server.config_dir().join("pg_hba.conf");
-    // initdb puts its own into the data directory, also where the configuration is elsewhere.
+    // initdb writes its pg_hba.conf to the data directory even if the configuration is stored
+    // elsewhere.
     let present = match server.files().read(&path)? {
         Some(text) => text,
         None => server.files().read(&server.data_dir.join("pg_hba.conf"))?.unwrap_or_default(),
@@ -125,13 +131,13 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
     server.files().write_behind_link(&path, &(present + &added)).map(drop)
 }
 
-/// Checks the result of a custom method, whose exit code 0 proves nothing. Postcondition: the copy
-/// has a number of its own, its directory the mode that PostgreSQL demands, and there is a
-/// pg_hba.conf with the lines of `bootstrap.pg_hba`, or `postgresql.pg_hba` in its place.
+/// Checks the result of a custom method, because exit code 0 proves nothing. Postcondition: the
+/// data has a new copy ID, the directory has the mode that PostgreSQL requires, and pg_hba.conf
+/// contains the lines of `bootstrap.pg_hba` unless `postgresql.pg_hba` replaces it.
 ///
 /// # Errors
-/// There is no cluster, it has another version or no rules for pg_hba.conf, or recovery would end
-/// with a shutdown.
+/// Returns an error if there is no cluster, it has a different version, there are no rules for
+/// pg_hba.conf, or recovery would end with a shutdown.
 pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let method = custom(context, method)?;
@@ -139,10 +145,11 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
         return Err(problem!("{} ended well, but left no cluster in {dir}", method.name));
     }
-    // A tool may have given it the mode that its backup had.
+    // The restore tool may have given the directory the mode that it had in the backup.
     make_data_dir(&server.data_dir, server.run_as.as_ref())?;
     server.verify_copy(None).await?;
-    context.seen.borrow_mut().local_copy.id = server.name_copy().await?; // the backup brought another's along
+    // the backup contains another copy ID
+    context.seen.borrow_mut().local_copy.id = server.name_copy().await?;
     server.complete_restored(triggers(&method)).await?;
     if !has_rules(context, &server)? {
         return Err(problem!(
@@ -159,7 +166,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     Ok(Report::Done)
 }
 
-/// True when there is a pg_hba.conf, or the rules to write one from.
+/// Returns true if there is a pg_hba.conf, or rules from which to write one.
 fn has_rules(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
     let given = context.settings().in_role(Role::Primary);
     if given.pg_hba.is_some() || given.parameter("hba_file").is_some() {
@@ -178,11 +185,12 @@ fn triggers(method: &CustomMethod) -> Vec<String> {
     named.filter_map(|(_, value)| value.as_str().map(str::to_string)).collect()
 }
 
-/// Starts the restored cluster. A recovery that was begun goes on, it is not begun anew.
-/// Postcondition: the postmaster has its lock file; connections may not be accepted yet.
+/// Starts the restored cluster. An interrupted recovery is continued, not restarted. Postcondition:
+/// the postmaster has written its lock file, but may not accept connections yet.
 ///
 /// # Errors
-/// The guard is not armed for `epoch`, the method is no longer in the file, or PostgreSQL ended.
+/// Returns an error if the guard is not armed for `epoch`, the method is no longer in the
+/// configuration file, or PostgreSQL exited.
 pub async fn start_restored(
     context: &Rc<NodeContext>,
     epoch: u64,
@@ -196,7 +204,8 @@ pub async fn start_restored(
         let mut files = recovery_files(context, &server, &method).await?;
         let bootstrap_marker = BootstrapMarker::of_method(&method);
         if server.bootstrap_marker()?.is_some_and(|known| known.phase >= Phase::Recovering) {
-            // PostgreSQL removes the signal when recovery ends; written again it would begin anew.
+            // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
+            // recovery.
             files.signal = Signal::Keep;
         }
         let (writer, written) = (server.clone(), files.clone());
@@ -205,7 +214,8 @@ pub async fn start_restored(
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Recovering)).await?;
         files.signal = Signal::Keep;
         server.put_log_away().await?;
-        // The restored server ends as a primary, and the guard may have ended since the first look.
+        // Check again, because the restored server becomes a primary and the guard may have exited
+        // since the first check.
         guard::must_be_armed(context, epoch)?;
         server.start(&files, STANDING_MAX, Ready::LeaseStatus).await?;
     }
@@ -222,8 +232,8 @@ fn role(user: &PgUser, kind: RoleKind) -> NewRole {
     NewRole { name: user.username.clone(), password: user.password.clone(), kind }
 }
 
-/// Gives the superuser the file's password. Precondition: recovery has ended. Without a name or a
-/// password in the file nothing is changed.
+/// Sets the superuser's password from the configuration file. Precondition: recovery has finished.
+/// Does nothing if the file has no user name or no password.
 pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let own = context.postgresql()?;
     if own.superuser.username.is_empty() || own.superuser.password.is_none() {
@@ -234,7 +244,7 @@ pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Probl
 }
 
 /// Creates or alters the replication and rewind roles. Precondition: PostgreSQL accepts writes. A
-/// role that is the superuser itself is left as it is.
+/// role with the superuser's name is left unchanged.
 pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let Some(own) = &context.config().postgresql else { return Ok(Report::Done) };
     let mut roles = Vec::new();
@@ -248,8 +258,8 @@ pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     Ok(Report::Done)
 }
 
-/// Removes the mark of an unfinished creation. Precondition: every other step of the creation is
-/// done.
+/// Removes the marker file of an unfinished bootstrap. Precondition: all other bootstrap steps are
+/// complete.
 pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
     server.seal().await?;
@@ -257,11 +267,11 @@ pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     Ok(Report::Done)
 }
 
-/// Runs `post_bootstrap` without a time limit of its own. Precondition: PostgreSQL accepts writes.
-/// A success is noted, and the script is not run again; one that was interrupted is.
+/// Runs `post_bootstrap` without a timeout. Precondition: PostgreSQL accepts writes. Success is
+/// recorded so that the script is not run again; an interrupted script is run again.
 ///
 /// # Errors
-/// The script ended with another exit code than 0.
+/// Returns an error if the script exits with a non-zero code.
 pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let config = context.config();
     let script = config.bootstrap.as_ref().and_then(|b| b.post_bootstrap.clone());

@@ -1,4 +1,4 @@
-//! Emptying the data directory, or moving its content aside (promise P4).
+//! Empties the data directory or moves its contents aside (P4).
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,20 +14,21 @@ use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by};
 use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
 use surus_pure::problem::{Problem, problem};
 
-/// Suffix of a failed attempt to create the cluster, which no client ever wrote to.
+/// Suffix for the data of a failed bootstrap attempt, which no client has ever written to.
 const FAILED: &str = "failed";
-/// Number of failed attempts that are kept.
+/// Number of failed bootstrap attempts whose data is kept.
 const FAILED_KEPT: usize = 3;
-/// Longest pause between two looks at it.
+/// Maximum interval between checks for a writable leader.
 const LEADER_LOOK: Duration = Duration::from_secs(1);
 
-/// Empties the data directory. Precondition: PostgreSQL does not run there. WAL that waits for the
-/// archive is handed over first. Leftovers of a failed pg_rewind, a finished restore, and what a person
-/// has put in the place of our leftovers are moved aside instead.
+/// Empties the data directory. Precondition: PostgreSQL is not running on it. Pending WAL is
+/// archived first. The remains of a failed pg_rewind, a completed restore, and data that an
+/// operator has put in place of Surus's incomplete data are moved aside instead.
 ///
 /// # Errors
-/// PostgreSQL runs, the permission does not cover the content, the disk of the data is not mounted, no other copy
-/// leads any more, or WAL could neither be archived nor kept.
+/// Returns an error if PostgreSQL is running, the permission does not cover the contents, the data
+/// disk is not mounted, no other member leads any longer, or WAL could be neither archived nor
+/// retained.
 pub async fn clear(
     context: &Rc<NodeContext>,
     permission: WipePermission,
@@ -70,12 +71,13 @@ pub async fn clear(
             must_have_its_disk(&server).await?;
         }
     }
-    // The hand-over already changes pg_wal.
+    // Check now, because archiving already modifies pg_wal.
     server.ensure_exclusive().await?;
     let may_go = || must_be_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_go).await?;
     pending_wal::hand_over_all(context, &server, may_go).await?;
-    // That may have taken minutes, and the leader may have died meanwhile.
+    // Check again, because archiving may have taken minutes and the leader may have failed in the
+    // meantime.
     may_go()?;
     tracing::warn!(because = ?permission, "empties the data directory");
     context.seen.borrow_mut().local_copy.is_flushed = false;
@@ -84,15 +86,17 @@ pub async fn clear(
     Ok(Report::Done)
 }
 
-/// Refuses what was ordered for the data of a disk that is not mounted since a boot: the disk would be forgotten, and
-/// the next copy fill the one below. Only a person's order for a new copy counts wherever the directory is now.
+/// Rejects a pending action if the data disk has not been mounted since a reboot. Otherwise the
+/// disk would be forgotten, and the next base backup would fill the underlying file system. Only an
+/// operator's reinitialize applies wherever the directory is now.
 async fn must_have_its_disk(server: &Server) -> Result<(), Problem> {
     let server = server.clone();
     blocking(move || server.refuse_missing_disk()).await?
 }
 
-/// Refuses to remove a member's copy while no other one leads: the cluster may need just this one (promise P4). A
-/// removal that has begun goes on, as what is left is no copy any more.
+/// Refuses to remove a member's data while no other member leads, because the cluster may need
+/// exactly this data (P4). A removal that has already started continues, because the remainder is
+/// no longer usable.
 fn must_be_replaceable(
     context: &NodeContext,
     server: &Server,
@@ -121,14 +125,14 @@ fn judged(context: &NodeContext, permission: &WipePermission) -> Clearing {
     }
 }
 
-/// True for a key of the configuration that permitted the removal when the rejoin began, and is not set now: a rewind
-/// may take hours, and its node may have been off for days.
+/// Returns true if the configuration key that permitted the removal at the start of the rejoin is
+/// no longer set. A rewind can take hours, and the node may have been down for days.
 fn is_taken_back(context: &NodeContext, what: &str) -> bool {
     what != REINITIALIZE && !is_permitted_by(what, &context.settings(), &context.dynamic())
 }
 
-/// As `may_go`, but waits for a leader that is about to accept writes: a build takes a second refusal for its end, and
-/// the operator's order would be lost.
+/// Like `may_remove`, but waits for a leader that is about to accept writes. A build gives up after
+/// a second refusal, which would lose the operator's request.
 async fn await_leader(
     context: &NodeContext,
     permission: &WipePermission,
@@ -142,13 +146,14 @@ async fn await_leader(
     may_go()
 }
 
-/// Moves the data aside. Precondition: PostgreSQL does not run there. WAL that waits for the
-/// archive is handed over first; what can neither be archived nor kept goes along. Postcondition: the
-/// data directory is empty, or (`failed`) holds what a person has put there since the last look.
+/// Moves the data aside. Precondition: PostgreSQL is not running on it. Pending WAL is archived
+/// first; WAL that can be neither archived nor retained is moved with the data. Postcondition: the
+/// data directory is empty or, for the suffix `failed`, holds data that an operator has put there
+/// since the last inspection.
 ///
 /// # Errors
-/// PostgreSQL runs, the disk of the data is not mounted, or (`diverged`) it has no room for a new copy beside the old
-/// one.
+/// Returns an error if PostgreSQL is running, the data disk is not mounted or, for the suffix
+/// `diverged`, the disk has no space for a new base backup next to the old data.
 pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let found = server.inspect().await?;
@@ -190,7 +195,8 @@ mod tests {
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
 
-    /// The member n2 leads under the lease 3, and its PostgreSQL has given this answer.
+    /// Makes n2 the leader with lease epoch 3, and sets whether its PostgreSQL reports being in
+    /// recovery.
     fn leads(node: &MadeUp, in_recovery: bool) {
         node.lease(2);
         node.see(|view| view.cluster.epoch = 3);
@@ -198,7 +204,7 @@ mod tests {
         node.hear(Facts { raft_id: 2, sql, ..Facts::default() });
     }
 
-    /// The archive may take a minute to refuse what only this copy has, or to take it. Promise P4.
+    /// The archive may take a minute to accept or reject WAL that only this node has (P4).
     #[actix::test]
     async fn a_copy_stays_if_the_leader_dies_while_its_wal_is_archived() {
         for outcome in ["false", "true"] {
@@ -237,7 +243,7 @@ mod tests {
         assert!(!version.exists());
     }
 
-    /// The leader of a later lease may lack what this copy has. Promise P4.
+    /// The leader of a later lease may lack data that this node has (P4).
     #[actix::test]
     async fn a_copy_goes_for_a_newer_one_only_under_the_lease_that_attested_it() {
         let node = MadeUp::new("");
@@ -257,7 +263,8 @@ mod tests {
         assert!(!version.exists());
     }
 
-    /// They went by the key of before, when the rewind had failed hours later. Promise P4.
+    /// Otherwise a rewind that fails hours later would remove the data based on the old setting
+    /// (P4).
     #[actix::test]
     async fn a_key_that_was_taken_back_removes_nothing() {
         let node = MadeUp::new("");
@@ -278,14 +285,15 @@ mod tests {
         }
     }
 
-    /// The next copy would fill the disk below, and be hidden by the mount.
+    /// Otherwise the next base backup would fill the underlying file system and later be hidden by
+    /// the mount.
     #[actix::test]
     async fn work_on_data_whose_disk_is_away_waits_for_it() {
         let node = MadeUp::new("");
         leads(&node, false);
         let data = node.dir.path().join("data");
         std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
-        // No disk is mounted at the directory itself.
+        // The directory is recorded as a mount point, but nothing is mounted on it.
         let (at, note) = (data.display(), node.dir.path().join("postgresql/locations"));
         std::fs::write(&note, format!("data {at}\nmount {at}\n")).expect("written");
         let permitted = |what: &str| WipePermission::Operator { what: what.into() };
@@ -303,7 +311,7 @@ mod tests {
         assert_eq!(server.refuse_missing_disk(), Ok(()));
     }
 
-    /// A person may restore a backup between two attempts to create the cluster. Promise P4.
+    /// An operator may restore a backup between two bootstrap attempts (P4).
     #[actix::test]
     async fn what_no_attempt_has_left_stays_where_it_is() {
         let node = MadeUp::new("");
@@ -320,7 +328,8 @@ mod tests {
         assert!(!version.exists() && !kept("data.failed.4").exists());
     }
 
-    /// A person restored them while no daemon ran; they were removed as leftovers. Promise P4.
+    /// Data that an operator restored while no daemon was running must not be removed as stale
+    /// files (P4).
     #[actix::test]
     async fn data_in_the_place_of_leftovers_are_kept() {
         let node = MadeUp::new("");

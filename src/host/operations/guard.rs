@@ -1,4 +1,4 @@
-//! The guard process beside PostgreSQL: found, armed, replaced, disarmed.
+//! Finds, arms, replaces and disarms the guard process that runs next to PostgreSQL.
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,21 +20,22 @@ use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 const STEP: Duration = Duration::from_millis(50);
-/// Pause between two attempts to replace a guard.
+/// Interval between attempts to replace a guard.
 const REPLACE_AGAIN: Duration = Duration::from_millis(500);
-/// Longest time in ms for which a leader writes while no guard can be started.
+/// Maximum time in ms for which a leader accepts writes while no guard can be started.
 const UNGUARDED_MS_MAX: Millis = 10_000;
 
-/// Finds the guard that an earlier daemon left, and binds it to the lease's deadline if it is
-/// armed. Other guards of this data directory are ended where nothing is left to guard.
-/// Postcondition: no armed guard is unknown, unless the search failed; then the next inspection
+/// Finds the guard that an earlier daemon run left and, if it is armed, binds it to the lease
+/// deadline. Other guards of this data directory are terminated if they have nothing left to guard.
+/// Postcondition: every armed guard is known, unless the search failed; the next inspection then
 /// repeats it.
 pub async fn find_guard(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let noted = match Guard::is_recorded(guard_home(&server)) {
         Ok(noted) => noted,
         Err(problem) => {
-            // One may be armed: the consensus must not count on its deadline.
+            // A guard may be armed, so consensus must not assume that it knows the guard's
+            // deadline.
             tracing::warn!(%problem, "could not look for an earlier life's guard");
             return;
         }
@@ -50,8 +51,8 @@ pub async fn find_guard(context: &Rc<NodeContext>) {
     end_strays(context).await;
 }
 
-/// Binds the guard to the lease's deadline: it gets the present one at once, later ones from the
-/// consensus.
+/// Binds the guard to the lease deadline. It gets the current deadline immediately and later
+/// deadlines from consensus.
 fn follow_deadline(context: &NodeContext, guard: &Guard) {
     let mut shared = lock(&context.guarding.deadline);
     shared.guard = Some(guard.handle());
@@ -72,19 +73,21 @@ async fn end_strays(context: &Rc<NodeContext>) {
     }
 }
 
-/// Directory of the notes about the guard: the daemon's own, not that of PostgreSQL's account.
+/// Returns the directory of the guard's state files. It belongs to the daemon, not to PostgreSQL's
+/// OS user.
 fn guard_home(server: &Server) -> &Path {
     server.held.home().unwrap_or(&server.state_dir)
 }
 
 async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
-    // Two that are started at once would not know of each other; a caller may give up meanwhile.
+    // Guards started concurrently would not know about each other. The lock is owned because a
+    // caller may be cancelled in the meantime.
     let turn = context.guarding.one_at_a_time.clone().lock_owned().await;
     if let Some(guard) = context.guarding.process.borrow().clone().filter(|g| g.is_alive()) {
         return Ok(guard);
     }
     let server = context.server()?;
-    // A guard that replaces another takes over the deadline of its page at a moment not known here.
+    // A replacement guard adopts the deadline in the shared page at a time that is not known here.
     lock(&context.guarding.deadline).knows_guard = false;
     let program = context.guarding.program.get().cloned();
     let ensure =
@@ -92,7 +95,8 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     let (guard, _turn) = blocking(ensure).await?;
     let guard = guard.context("the guard could not be started")?;
     let guard = Rc::new(guard);
-    // Found armed, or with the grant of one that hung: renewals count for it from now on.
+    // The guard was found armed, or inherited the grant of a hung guard. Lease renewals apply to it
+    // from now on.
     if guard.armed().is_some() {
         follow_deadline(context, &guard);
     }
@@ -101,12 +105,13 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     Ok(guard)
 }
 
-/// Arms the guard for this epoch, and starts it where none runs. Waits, without a time limit of its
-/// own, until the lease has a deadline ahead. The postmaster, if one runs, is held by the guard,
-/// too.
+/// Arms the guard for `epoch`, starting it if none is running. Waits without a timeout until the
+/// lease has a deadline in the future. If a postmaster is running, the guard also takes a process
+/// handle on it.
 ///
 /// # Errors
-/// The guard does not start or does not answer, or a watchdog is required and cannot be used.
+/// Returns an error if the guard does not start or respond, or if a watchdog is required and
+/// unusable.
 pub async fn arm_guard(context: &Rc<NodeContext>, epoch: u64) -> Result<Report, Problem> {
     context.guarding.disarmed.set(false);
     arm(context, epoch).await.map(|()| Report::Done)
@@ -122,18 +127,18 @@ async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
     while !is_ahead() {
         context.until_view_changes(STEP).await;
     }
-    // First, so that where one is required and missing nothing is armed.
+    // Open the watchdog first, so that nothing is armed if a required watchdog is missing.
     open_watchdog(context)?;
-    // From its first armed poll on the guard holds the postmaster that we hold.
+    // From its first armed poll on, the guard tracks the same postmaster as the daemon.
     if let Some(held) = context.server()?.hold_postmaster().await? {
         guard.watch(held.pid)?;
     }
     let not_armed = |error| format!("the guard was not armed: {error}");
     {
-        // Under one lock: a deadline that the consensus sets meanwhile is never overwritten by an
-        // older one.
+        // Hold one lock throughout, so that a deadline that consensus sets concurrently is never
+        // overwritten by an older one.
         let mut shared = lock(&context.guarding.deadline);
-        // A lease that was given back meanwhile may be another node's by now.
+        // A lease that was released in the meantime may now belong to another node.
         let ended = || problem!("the lease {epoch} ended before its guard was armed");
         let latest = shared.deadline_of(epoch).ok_or_else(ended)?;
         guard.write_grant(epoch, latest).map_err(not_armed)?;
@@ -144,8 +149,8 @@ async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Makes the parent of a missing data directory. The directory itself is left to the program that
-/// fills it, if PostgreSQL's account may make it.
+/// Creates the parent of a missing data directory. The directory itself is left to the command that
+/// populates it, if PostgreSQL's OS user is allowed to create it.
 async fn make_room(server: &Server) -> Result<(), Problem> {
     let dir = &server.data_dir;
     if let (false, Some(parent)) = (server.files().is_there(dir)?, dir.parent()) {
@@ -160,17 +165,19 @@ async fn make_room(server: &Server) -> Result<(), Problem> {
     make_data_dir(dir, server.run_as.as_ref())
 }
 
-/// Waits for the guard's end and replaces it at once, not only with the housekeeping.
+/// Waits for the guard to exit and replaces it immediately, without waiting for housekeeping.
 pub async fn watch_guard(context: Rc<NodeContext>) {
     loop {
         let guard = context.guarding.process.borrow().clone();
-        // One that could not be armed runs and guards nothing: that is tried again soon, too.
+        // A guard that could not be armed is running but protects nothing, so retry that case soon
+        // as well.
         let guard = guard.filter(|_| context.guarding.missing_since.get().is_none());
         match guard.as_ref().map(|guard| Hold::of(guard.pid() as i32, guard.hold()?)) {
             Some(Ok(hold)) => {
                 tokio::select! { () = hold.ended() => {}, () = context.guarding.changed.notified() => continue }
             }
-            // None yet, or no descriptor left: the housekeeping checks, too.
+            // There is no guard yet, or no file descriptor is available. Housekeeping also checks
+            // the guard.
             None | Some(Err(_)) => {
                 tokio::select! {
                     () = tokio::time::sleep(REPLACE_AGAIN) => {}
@@ -183,15 +190,16 @@ pub async fn watch_guard(context: Rc<NodeContext>) {
     }
 }
 
-/// Starts and arms another guard if the present one has ended or hangs, while the lease is held; also
-/// where it ended before this daemon began.
+/// Starts and arms a new guard if the current one has exited or hangs while the lease is held. This
+/// includes a guard that exited before this daemon started.
 pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     let held = context.view().lease.held;
     let dead = context.guarding.process.borrow().as_ref().is_none_or(|g| !g.is_alive());
-    // Also where one was started in its place, and could not be armed.
+    // This also covers a replacement guard that was started but could not be armed.
     let lacks = armed(context).is_none();
     let armed = lock(&context.guarding.deadline).guard.is_some();
-    // One that was too late when it was armed counted as missing, and has read its page since.
+    // A guard that responded too late during arming was marked as missing, but has read its page
+    // since.
     if armed && !lacks {
         context.guarding.missing_since.set(None);
     }
@@ -206,8 +214,9 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     context.guarding.disarmed.set(false);
     let arming = tokio::time::timeout(Duration::from_secs(2), arm(context, epoch));
     let is_armed = matches!(arming.await, Ok(Ok(())));
-    // A flow has stopped PostgreSQL meanwhile, and has disarmed the last guard: this one would end the next
-    // server. One that does not run may be starting, and needs this guard.
+    // A flow may have stopped PostgreSQL and disarmed the previous guard in the meantime; the new
+    // guard would then fence the next server. A server that is merely not running may be starting,
+    // and needs this guard.
     if context.guarding.disarmed.get() {
         disarm_guard(context).await.ok();
     } else if !is_armed {
@@ -217,8 +226,9 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     context.publish();
 }
 
-/// Stops a PostgreSQL that writes and has had no guard for too long: nothing would end it with its lease
-/// while this daemon hangs. Its flow gives the lease back then, unless it gets a guard.
+/// Stops a writable PostgreSQL that has had no guard for too long, because nothing would fence it
+/// at lease expiry if this daemon hangs. Its flow then releases the lease, unless it obtains a
+/// guard.
 async fn stop_unguarded(context: &NodeContext) {
     let writes = {
         let seen = context.seen.borrow();
@@ -240,7 +250,7 @@ async fn stop_unguarded(context: &NodeContext) {
     }
 }
 
-/// Notes a guard that could not be noted when it was started, as the disk was full.
+/// Retries writing the guard's state file if that failed at its start because the disk was full.
 pub async fn keep_noted(context: &Rc<NodeContext>) {
     let Some(guard) = context.guarding.process.borrow().clone() else { return };
     if let Err(error) = guard.keep_noted() {
@@ -250,17 +260,19 @@ pub async fn keep_noted(context: &Rc<NodeContext>) {
     }
 }
 
-/// PostgreSQL runs here as a primary, and no flow is at work that arms or disarms the guard itself.
+/// Returns true if PostgreSQL is running as a primary and no flow that arms or disarms the guard
+/// itself is active.
 fn is_unguarded(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     let writes = seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
     seen.server.postmaster_alive && writes && seen.phase() == Phase::Leading
 }
 
-/// Checks, before any step towards writes, that the guard runs and is armed for this epoch.
+/// Checks that the guard is running and armed for `epoch`. Call this before any step toward
+/// accepting writes.
 ///
 /// # Errors
-/// It is not, or its deadline has passed.
+/// Returns an error if the guard is not armed for `epoch` or its deadline has passed.
 pub fn must_be_armed(context: &NodeContext, epoch: u64) -> Result<(), Problem> {
     let armed = armed(context);
     if covers(armed, epoch, clock::now()) {
@@ -269,21 +281,22 @@ pub fn must_be_armed(context: &NodeContext, epoch: u64) -> Result<(), Problem> {
     Err(problem!("the guard is not armed for epoch {epoch}: {armed:?}"))
 }
 
-/// As [`awaits_lease`], for the guard of this node.
+/// Calls [`awaits_lease`] for this node's guard.
 pub fn is_lease_awaited(context: &NodeContext, epoch: u64) -> bool {
     awaits_lease(armed(context), epoch, clock::now())
 }
 
-/// The epoch and deadline for which the guard is armed, if it runs.
+/// Returns the epoch and deadline for which the guard is armed, if it is running.
 fn armed(context: &NodeContext) -> Option<(u64, Millis)> {
     let guard = context.guarding.process.borrow();
     guard.as_ref().and_then(|g| g.armed().filter(|_| g.is_alive()))
 }
 
-/// Disarms the guard and closes the watchdog; the guard's process stays.
+/// Disarms the guard and closes the watchdog. The guard process keeps running.
 ///
 /// # Errors
-/// A PostgreSQL that may write runs here, or that cannot be determined: the guard stays armed.
+/// Returns an error, and leaves the guard armed, if a PostgreSQL that may accept writes is running
+/// or this cannot be determined.
 pub async fn disarm_guard(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let Ok(server) = context.server() else { return Ok(Report::Done) };
     if !server.cannot_write().await? {
@@ -295,7 +308,8 @@ pub async fn disarm_guard(context: &Rc<NodeContext>) -> Result<Report, Problem> 
         shared.watchdog.take()
     };
     let guard = context.guarding.process.borrow().clone();
-    // A guard that is armed without one may have had that of an earlier life, also where it is late with its polls.
+    // If the guard is armed but no watchdog is open, the watchdog of a previous daemon run may
+    // still be active. This applies even if the guard is late with its polls.
     if watchdog.is_none() && guard.as_ref().is_some_and(|guard| guard.armed().is_some()) {
         stop_left_over(&context.config().watchdog);
     }

@@ -1,7 +1,8 @@
-//! Inspection of this node: the data directory, a postmaster, programs that an earlier daemon left.
+//! Inspects this node: the data directory, a running postmaster, and processes that an earlier
+//! daemon run left.
 //!
-//! Postcondition: nothing of the data was changed. An error says that something could not be read:
-//! it proves nothing, neither that PostgreSQL runs nor that it does not.
+//! Postcondition: the data is unchanged. An error means that something could not be read. It proves
+//! neither that PostgreSQL is running nor that it is stopped.
 use std::rc::Rc;
 
 use crate::config::bin_dir::find_bin_dir_of;
@@ -13,10 +14,11 @@ use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
 
-/// Inspects the node. `numbered` counts only a number that this state directory noted.
+/// Inspects the node. `numbered` is true only for a copy ID that is recorded in this state
+/// directory.
 ///
 /// # Errors
-/// Something could not be read.
+/// Returns an error if something could not be read.
 pub async fn inspect(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let report = inspect_after_build(context).await?;
     let Report::Inspected(mut inspection) = report else { return Ok(report) };
@@ -25,10 +27,11 @@ pub async fn inspect(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     Ok(Report::Inspected(inspection))
 }
 
-/// Inspects the node while no build runs: a copy that a server has run on then counts as finished.
+/// Inspects the node while no build is running. Data on which a server has run is then marked as
+/// finished.
 ///
 /// # Errors
-/// Something could not be read.
+/// Returns an error if something could not be read.
 pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     guard::find_guard(context).await;
     let server = context.server()?;
@@ -41,14 +44,14 @@ pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Pr
     look_around(context).await
 }
 
-/// Finds the guard and ends programs that an earlier daemon left, then inspects the node and notes
-/// the result in the node's state. `numbered` counts any number.
+/// Finds the guard and terminates processes that an earlier daemon run left, then inspects the node
+/// and records the result in the node's state. `numbered` is true for any copy ID.
 ///
-/// The guard comes first: until it is known its deadline stands still, and whatever takes long here, or
-/// fails, would end a healthy primary.
+/// The guard is found first, because its deadline is not extended until it is known. Any slow or
+/// failing step here would otherwise get a healthy primary fenced.
 ///
 /// # Errors
-/// Something could not be read.
+/// Returns an error if something could not be read.
 pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     guard::find_guard(context).await;
     let server = context.server()?;
@@ -68,7 +71,7 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let restored = server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping());
     let copy = server.copy_id().await?;
     let unmanaged = found.postmaster.is_some() && !found.started_by_us;
-    // One that is not ours is adopted only where it answers at the configured port.
+    // A server that Surus does not know is adopted only if it responds on the configured port.
     let is_known = server.knows_copy(copy).await?;
     let port = found.pid_file.as_ref().and_then(|file| file.port).filter(|_| is_known);
     let inspection = Inspection {
@@ -95,12 +98,12 @@ pub async fn look_around(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     Ok(Report::Inspected(inspection))
 }
 
-/// Chooses PostgreSQL's programs anew where those in use are of another version than the data, or than what is to be
-/// copied: the disk with the data may have been mounted after this daemon began, and a new node does not know its
-/// cluster at first. False: those in use stay.
+/// Selects the PostgreSQL binaries again if their version differs from that of the data or of the
+/// source to be copied. The data disk may have been mounted after the daemon started, and a new
+/// node does not know its cluster's version at first. Returns false if the binaries are unchanged.
 ///
 /// # Errors
-/// This node has no PostgreSQL.
+/// Returns an error if this node has no PostgreSQL.
 pub async fn choose_programs(context: &NodeContext, major: u32) -> Result<bool, Problem> {
     let (server, own) = (context.server()?, context.postgresql()?);
     if server.unfit_for(major).await.is_none() {
@@ -155,7 +158,7 @@ mod tests {
         assert!(!is_restored(), "another one may do it as well");
     }
 
-    /// An empty cluster was created in their place. Promise P4.
+    /// Otherwise an empty cluster would be created in place of that data (P4).
     #[actix::test]
     async fn data_in_the_place_of_an_interrupted_initdb_are_taken_as_they_are() {
         let node = MadeUp::new("");
@@ -172,7 +175,8 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(None));
     }
 
-    /// Until it is known its deadline is not moved, and it would end a healthy PostgreSQL.
+    /// Until the guard is known its deadline is not extended, and it would fence a healthy
+    /// PostgreSQL.
     #[actix::test]
     async fn the_guard_is_looked_for_before_anything_that_may_fail() {
         let node = MadeUp::new("");
@@ -182,7 +186,7 @@ mod tests {
         assert!(lock(&node.context.guarding.deadline).knows_guard);
     }
 
-    /// One of them may still copy into the data that are looked at.
+    /// An orphaned process may still be writing to the data that is being inspected.
     #[actix::test]
     async fn programs_of_an_earlier_life_end_before_the_look() {
         let node = MadeUp::new("");
@@ -197,7 +201,8 @@ mod tests {
         assert!(ended.is_some());
     }
 
-    /// The newest were chosen while its disk was not mounted, and it was taken for broken until the next start.
+    /// The newest binaries were selected while the data disk was not mounted. The data must not be
+    /// treated as broken until the next start.
     #[actix::test]
     async fn data_that_come_late_get_programs_of_their_version() {
         let node = MadeUp::new("  bin_dir: DIR/old/bin\n");
@@ -210,7 +215,7 @@ mod tests {
         assert_eq!(node.context.server().expect("it has one").bin_dir, old.join("bin"));
     }
 
-    /// A copy brings along the number that it had where it was made.
+    /// A base backup contains the copy ID of its source.
     #[actix::test]
     async fn only_a_number_that_this_node_gave_makes_data_its_own() {
         let node = MadeUp::new("");
@@ -226,8 +231,8 @@ mod tests {
         assert!(numbered().await);
     }
 
-    /// The configuration file had got another port while no daemon ran: Surus asked there for ever, and sent the others
-    /// there, too.
+    /// The configured port was changed while no daemon was running. Surus must not keep connecting
+    /// to the new port or direct the other members to it.
     #[actix::test]
     async fn a_server_that_runs_on_is_reached_at_its_own_port() {
         let node = MadeUp::new("");

@@ -1,9 +1,10 @@
-//! The operations of a node on the real world, one file for each family; `sim/operations` has the
-//! same.
+//! The node's operations on a real host, one module per family. `sim/operations` implements the
+//! same operations for the simulator.
 //!
-//! Their pre- and postconditions stand in [`crate::pure::operation`]; the functions here add what
-//! holds on a real host alone. All are idempotent: after a crash they are begun again. Dropping the
-//! future ends the programs that an operation started, except PostgreSQL and the guard.
+//! Their preconditions and postconditions are documented in [`crate::pure::operation`]; the
+//! functions here add only what is specific to a real host. All operations are idempotent, because
+//! they are restarted after a crash. Dropping the future kills the processes that an operation
+//! started, except PostgreSQL and the guard.
 pub mod bootstrap;
 pub mod data_directory;
 pub mod guard;
@@ -29,11 +30,11 @@ use crate::operations::bootstrap::retry::{Needs, retried};
 use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
-/// Runs one operation. Dropping the future ends the programs that it started, except PostgreSQL and
-/// the guard.
+/// Runs one operation. Dropping the future kills the processes that it started, except PostgreSQL
+/// and the guard.
 ///
 /// # Errors
-/// A sentence for operators: the failure, and the remedy where there is one.
+/// Returns a message for operators that describes the failure and, if there is one, the remedy.
 pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, Problem> {
     let node = &context;
     match operation {
@@ -89,8 +90,8 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
     }
 }
 
-/// True for a start within the creation of the cluster: the guard may stop that server while the
-/// lease is renewed, and it is started again.
+/// Returns true for a start during cluster bootstrap. The guard may stop that server while the
+/// lease is being renewed, and it is then started again.
 fn creates(node: &NodeContext, start_as: &StartAs) -> bool {
     node.is_creating() && !matches!(start_as, StartAs::Standby { .. })
 }

@@ -1,7 +1,8 @@
-//! pg_rewind from a source, and all that comes before it.
+//! Runs pg_rewind from a source, including all preparatory steps.
 //!
-//! A failure costs this copy, the only one that can lead where the source was lost meanwhile. So what says nothing
-//! about our data, as a source that is gone or full, is none: the report is `Diverged` still.
+//! A failure loses this node's data, which may be the only data that can lead if the source has
+//! been lost in the meantime. A problem that is unrelated to the local data, such as a source that
+//! is down or out of connections, is therefore not a failure: the report remains `Diverged`.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,19 +20,20 @@ use surus_pure::postgres::conninfo::user_conninfo;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
-/// Longest run of restore_command that pg_rewind waits for; the cluster is copied anew after it.
+/// Timeout for one run of restore_command during pg_rewind. After a timeout the replica is rebuilt.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
-/// Pause after the second attempt in a row that was put off; it doubles with each further one.
+/// Backoff after the second consecutive postponed attempt. It doubles with each further attempt.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Time between two looks within it.
+/// Interval between checks during the backoff.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Runs pg_rewind. Precondition: PostgreSQL is stopped. WAL that waits for the archive is handed over first.
-/// Postcondition: the copy has a new number, or the report says that it is to be compared again.
+/// Runs pg_rewind. Precondition: PostgreSQL is stopped. Pending WAL is archived first.
+/// Postcondition: the data has a new copy ID, or the report requests another comparison.
 ///
 /// # Errors
-/// Two timelines of one number differ, or pg_rewind failed though the source is there.
+/// Returns an error on a timeline ID collision, or if pg_rewind failed although the source is
+/// available.
 pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let leader = context.view().cluster.leader().map(str::to_owned);
     let report = try_rewind(context, source).await;
@@ -42,8 +44,9 @@ pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
     report
 }
 
-/// Pauses for longer each time, as an attempt costs both servers, until another member leads, or none: this copy may
-/// be the one that can. Nor does a new copy wait that the operator has ordered in its place.
+/// Waits with exponential backoff, because each attempt burdens both servers. The wait ends early
+/// if the leader changes or is lost, because this node may have the only data that can lead, or if
+/// the operator requests a reinitialize.
 async fn back_off(context: &NodeContext, leader: Option<&str>) {
     let pause = context.seen.borrow().rewind_pause;
     context.seen.borrow_mut().rewind_pause = (2 * pause).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -66,14 +69,14 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
     let _doing = context.doing(PgState::Starting);
     match prepare(context, &server, &source).await {
         Ok(None) => {}
-        // pg_rewind goes by the numbers of timelines and the names of WAL files.
+        // pg_rewind relies on timeline IDs and WAL file names.
         Ok(Some(because)) => return Err(problem!("pg_rewind would mix two histories: {because}")),
         Err(problem) => return Ok(later(&problem)),
     }
     let own = context.postgresql()?;
     let program = match program(&server, &own, &source).await {
         Ok(program) => program,
-        // Only a new copy helps.
+        // Without pg_rewind, the replica can only be rebuilt.
         Err(problem) if server.tool("pg_rewind").missing().is_some() => return Err(problem),
         Err(problem) => return Ok(later(&problem)),
     };
@@ -90,11 +93,13 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
                 );
                 Err(failure)
             }
-            // Whatever keeps this host from looking at them may have kept it from rewinding them.
+            // Whatever prevents this host from inspecting the data may also have prevented the
+            // rewind.
             Err(problem) => Ok(later(&problem)),
         };
     }
-    // Where it cannot be written now, their start gives them one: they are rewound.
+    // If the copy ID cannot be written now, the next start assigns one. The data is already
+    // rewound.
     match server.name_copy().await {
         Ok(id) => context.seen.borrow_mut().local_copy.id = id,
         Err(problem) => return Ok(later(&problem)),
@@ -107,11 +112,12 @@ fn later(problem: &Problem) -> Report {
     Report::Diverged { yes: true, because: format!("cannot be rewound for now: {problem}") }
 }
 
-/// Hands over WAL that waits for the archive, writes the files of a standby, and has the source ready. Returns how its
-/// history and ours differ under one number.
+/// Archives pending WAL, writes a standby's configuration files and prepares the source. Returns a
+/// description of the collision if the source's history and the local history differ for the same
+/// timeline ID.
 ///
 /// # Errors
-/// pg_rewind cannot be tried for now.
+/// Returns an error if pg_rewind cannot be attempted now.
 async fn prepare(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -133,17 +139,19 @@ async fn prepare(
     pending_wal::hand_over(context, server, pending_wal::HAND_OVER_MAX).await?;
     free_space::for_wal(context, server, (source, &lineage)).await?;
     config_files::write_standby_files(context, server, source).await?;
-    // Before the checkpoint: a leader that is full would be burdened with one at each attempt.
+    // Check before the checkpoint, so that a leader that is out of connections is not burdened with
+    // a checkpoint on every attempt.
     if let Some(problem) = source::transient_refusal(&own, source).await {
         return Err(problem);
     }
     checkpoint_there(server, &own, (source, lineage.timeline)).await;
-    // After the checkpoint, which renames the source's old WAL files.
+    // Check after the checkpoint, which recycles the source's old WAL files.
     free_space::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
 }
 
-/// The control file of the source must name the new timeline, or pg_rewind finds nothing to do.
+/// Requests a checkpoint on the source. Its control file must contain the new timeline, or
+/// pg_rewind finds nothing to do.
 async fn checkpoint_there(server: &Server, own: &Postgresql, (source, timeline): (&Source, u32)) {
     let connection = source::superuser_at(own, source);
     let there = Server { connection, ..server.clone() };
@@ -152,10 +160,11 @@ async fn checkpoint_there(server: &Server, own: &Postgresql, (source, timeline):
     }
 }
 
-/// The call of pg_rewind.
+/// Builds the pg_rewind command.
 ///
 /// # Errors
-/// It cannot be run here now: no process can be begun, or the disk with the programs hangs.
+/// Returns an error if it cannot be run now, because no process can be started or the disk with the
+/// binaries hangs.
 async fn program(server: &Server, own: &Postgresql, source: &Source) -> Result<Program, Problem> {
     let user = own.rewind.as_ref().unwrap_or(&own.superuser);
     let version = server.version().await?;
@@ -181,7 +190,8 @@ mod tests {
     use crate::postgres::testing::{answering, fatal, listening};
     use surus_pure::flow::node::State;
 
-    /// pg_rewind removes that WAL, and no other node archives it. The copy would be given up for a source that is gone.
+    /// pg_rewind removes that WAL, and no other node archives it. The data must not be given up
+    /// because the source is down.
     #[actix::test]
     async fn wal_goes_to_the_archive_before_a_rewind_that_waits_for_its_source() {
         let node = MadeUp::new("  parameters: {archive_mode: 'on', archive_command: 'true'}\n");
@@ -201,7 +211,8 @@ mod tests {
         assert_eq!(node.context.seen.borrow().rewind_pause, PAUSE_MIN, "it is not tried at once");
     }
 
-    /// Its disk was full of WAL for a slot without a client: it stayed out until a person had made room.
+    /// The disk is full of WAL retained by an unused slot. The node must not stay out of service
+    /// until an operator frees space.
     #[actix::test]
     async fn a_rewind_makes_room_by_wal_that_it_would_replace() {
         let node = MadeUp::new(LOGINS);
@@ -219,7 +230,8 @@ mod tests {
         assert!(!old.exists(), "{ended:?}");
     }
 
-    /// Each attempt reads all that the leader lacks. Without a leader this node has to start its copy.
+    /// Each attempt reads all WAL that the leader lacks. Without a leader, this node must start its
+    /// own data.
     #[actix::test]
     async fn a_rewind_that_is_put_off_waits_while_the_same_member_leads() {
         let node = MadeUp::new("");
@@ -240,7 +252,7 @@ mod tests {
         assert_eq!(pause(), Duration::ZERO, "a new copy was ordered");
     }
 
-    /// This copy may be the one that can lead by now, and would pause first.
+    /// This node may now have the only data that can lead, and must not back off first.
     #[actix::test]
     async fn a_leader_that_is_lost_during_a_rewind_is_not_waited_for() {
         let node = MadeUp::new("");
@@ -253,7 +265,7 @@ mod tests {
         assert_eq!(node.context.seen.borrow().rewind_pause, Duration::ZERO);
     }
 
-    /// The rewind is tried again every few seconds, and each checkpoint makes the leader slower.
+    /// The rewind is retried every few seconds, and each checkpoint slows the leader down.
     #[actix::test]
     async fn a_source_that_is_full_is_asked_for_no_checkpoint() {
         let node = MadeUp::new("");
@@ -283,8 +295,8 @@ mod tests {
         assert!(!asked.is_empty() && asked.iter().all(is_login), "{asked:?}");
     }
 
-    /// A source that refuses each login: for good until the file `gone` is there, and then as a server that stops. Notes
-    /// what it was sent.
+    /// Acts as a source that rejects every login: permanently until the file `gone` exists, and
+    /// then as a server that is shutting down. Records what it receives.
     async fn refuse(listener: TcpListener, gone: PathBuf, asked: Rc<RefCell<String>>) {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut sent = [0; 1024];
@@ -298,7 +310,8 @@ mod tests {
     const LOGINS: &str = "  authentication: {superuser: {username: boss, sslmode: disable}, \
         replication: {username: rep}}\n";
 
-    /// Whole data wait for their source; of those that pg_rewind has begun to change nothing is left to wait for.
+    /// Intact data waits for its source. Data that pg_rewind has started to modify is unusable, so
+    /// waiting is pointless.
     #[actix::test]
     async fn a_rewind_whose_source_ends_costs_only_what_it_has_changed() {
         for (said, is_whole) in [("no route", true), ("need to copy 5 MB", false)] {
@@ -317,12 +330,13 @@ mod tests {
             assert_eq!(report.is_ok(), is_whole, "{report:?}");
             let pauses = !node.context.seen.borrow().rewind_pause.is_zero();
             assert_eq!(pauses, is_whole, "only attempts in a row are ever longer apart");
-            // Else its control file may still name the old timeline, and pg_rewind finds nothing to do.
+            // Otherwise the source's control file may still contain the old timeline, and pg_rewind
+            // finds nothing to do.
             assert!(asked.borrow().contains("Surus checkpoint"));
         }
     }
 
-    /// A whole copy was moved aside for that, or removed where the configuration says so.
+    /// Otherwise intact data would be moved aside, or removed if the configuration permits it.
     #[actix::test]
     async fn a_host_that_cannot_run_pg_rewind_keeps_its_copy() {
         let node = MadeUp::new(LOGINS);
@@ -338,7 +352,7 @@ mod tests {
         rewind(&node.context, source).await.expect_err("only a new copy helps");
     }
 
-    /// At its next start PostgreSQL would flush each file once more.
+    /// Otherwise PostgreSQL would flush every file again at its next start.
     #[actix::test]
     async fn rewound_data_count_as_flushed() {
         let node = MadeUp::new(LOGINS);
@@ -352,7 +366,8 @@ mod tests {
         assert!(node.context.seen.borrow().local_copy.is_flushed);
     }
 
-    /// With `bin_dir` set before the upgrade pg_rewind failed, and a whole copy was moved aside for that.
+    /// If `bin_dir` is changed before the upgrade, pg_rewind fails. Intact data must not be moved
+    /// aside for that.
     #[actix::test]
     async fn a_copy_of_another_version_than_the_programs_stays() {
         let node = MadeUp::new("");

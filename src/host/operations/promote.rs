@@ -1,4 +1,4 @@
-//! Promotion of a standby, as the leader that the log names.
+//! Promotes a standby that the Raft log has designated as leader.
 pub mod restart;
 
 use std::convert::Infallible;
@@ -23,28 +23,29 @@ use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for a promotion, below that of the flow: one that stands still is given up long before.
+/// Timeout for a promotion, shorter than the flow's timeout. A stalled promotion is abandoned much
+/// earlier.
 const PROMOTE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Pause between two looks at the progress of replay.
+/// Interval between checks of replay progress.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause between two looks whether our lease is known.
+/// Maximum interval between checks whether this node's lease is known.
 const LEASE_PAUSE: Duration = Duration::from_millis(50);
-/// Limit for `pre_promote`; then another member has its turn. Scripts that cut off the old leader
-/// take their time.
+/// Timeout for `pre_promote`, after which another member is tried. Scripts that fence the old
+/// leader can be slow.
 const PRE_PROMOTE_MAX: Duration = Duration::from_secs(30);
-/// Time after which a promotion that waits for the archive says so.
+/// Time after which a promotion that waits for the archive logs a warning.
 const TOLD_AFTER: Duration = Duration::from_secs(10);
-/// Pause before the archive is asked again for a file that may be on its way there.
+/// Delay before retrying a file that may still be being copied to the archive.
 const FILE_PAUSE: Duration = Duration::from_secs(5);
-/// Time for recovery_end_command; until it ends, PostgreSQL accepts no writes.
+/// Timeout for recovery_end_command. PostgreSQL accepts no writes until the command exits.
 const END_COMMAND_MAX: Duration = Duration::from_secs(30);
-/// Limit for a look at whether commits wait after a promotion.
+/// Timeout for checking that commits wait for a standby after a promotion.
 const SEEN_WAITING_MAX: Duration = Duration::from_millis(500);
 
-/// Promotes the standby, and waits for as long as replay gets on.
+/// Promotes the standby, and waits as long as replay makes progress.
 ///
 /// # Errors
-/// Replay stands still, or as for [`promote`].
+/// Returns an error if replay stalls, or for the same reasons as [`promote`].
 pub async fn promote_patiently(
     context: &Rc<NodeContext>,
     timeline: u32,
@@ -64,7 +65,7 @@ async fn patience(context: &NodeContext, server: &Server) -> Result<Patience, Pr
     Ok(Patience::new(needs_archive, context.dynamic().retry_timeout_ms))
 }
 
-/// Returns once replay has stood still for `limit` ms.
+/// Returns once replay has been stalled for `limit` ms.
 async fn stands_still(server: &Server, limit: Millis) {
     let mut replay = Replay::begin(clock::now());
     loop {
@@ -76,16 +77,18 @@ async fn stands_still(server: &Server, limit: Millis) {
     }
 }
 
-/// Promotes the standby. Precondition: the guard is armed for the lease in force. A restore_command
-/// or recovery_end_command that hangs is given up: PostgreSQL is restarted without it. So is a
-/// restore_command that may have ended PostgreSQL. A checkpoint follows, which is not waited for.
+/// Promotes the standby. Precondition: the guard is armed for the current lease. If restore_command
+/// or recovery_end_command hangs, or restore_command may have caused PostgreSQL to exit, PostgreSQL
+/// is restarted without that command. A checkpoint is started afterwards but not awaited.
 ///
 /// # Errors
-/// The guard is not armed, the data is another cluster's, or PostgreSQL stays in recovery.
+/// Returns an error if the guard is not armed, the data belongs to a different cluster, or
+/// PostgreSQL stays in recovery.
 pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report, Problem> {
     let server = context.server()?;
     guard::must_be_armed(context, own_epoch(context).await)?;
-    // Clients wait: a login would take as long as the promotion, and each look at the control file is a process.
+    // Clients are waiting, so reuse the session and the control data. A login takes as long as the
+    // promotion, and each read of the control file starts a process.
     let (session, control) = server.before_promotion(monitor::session()).await?;
     start_stop::must_be_ours_by(context, &server, &control).await?;
     if has_led(context, timeline) {
@@ -114,7 +117,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     callbacks::started(context, Role::Primary);
     let context = context.clone();
     actix::spawn(async move {
-        // Other members rewind against us: the control file must name the new timeline soon.
+        // Other members rewind against this node, so the control file must contain the new timeline
+        // soon.
         if let Err(problem) = server.checkpoint().await {
             tracing::warn!(%problem, "the checkpoint after the promotion failed");
         }
@@ -125,8 +129,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     Ok(Report::Promoted { timeline, way })
 }
 
-/// The epoch of our lease; 0: it is not known. A daemon that has just come back waits for the first answered renewal,
-/// while the guard that it found covers the server.
+/// Returns the epoch of this node's lease, or 0 if it is unknown. A daemon that has just restarted
+/// waits for the first acknowledged renewal, while the guard that it found protects the server.
 async fn own_epoch(context: &NodeContext) -> u64 {
     loop {
         let epoch = lock(&context.guarding.deadline).epoch;
@@ -137,7 +141,7 @@ async fn own_epoch(context: &NodeContext) -> u64 {
     }
 }
 
-/// True for a standby that has led under its present lease.
+/// Returns true if this node is a standby that has already led under its current lease.
 fn has_led(context: &NodeContext, reserved: u32) -> bool {
     let (view, seen) = (context.view(), context.seen.borrow());
     let sql = seen.server.sql.as_ref();
@@ -146,8 +150,9 @@ fn has_led(context: &NodeContext, reserved: u32) -> bool {
     is_standby && has_led_before(&view.cluster, &view.own_name, reserved, own)
 }
 
-/// In strict mode commits wait from the first one on. Notes whether that was seen, `first` being the number
-/// that the first transaction had at least: then no other member lacks a commit of this leader.
+/// Records whether commits have waited for a standby since the first transaction, as they should in
+/// strict mode. If so, no other member lacks a commit of this leader. `first` is a lower bound for
+/// the ID of the first transaction.
 async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, first): (u32, u64)) {
     let names = context.seen.borrow().server.sql.clone().map(|sql| sql.synchronous_standby_names);
     if names.as_deref() != Some(STRICT_PLACEHOLDER) {
@@ -163,7 +168,8 @@ async fn note_waiting(context: &Rc<NodeContext>, server: &Server, (timeline, fir
     }
 }
 
-/// Promotes, and gives up a restore_command that hangs, or that may have ended PostgreSQL.
+/// Promotes the standby, bypassing a restore_command that hangs or may have caused PostgreSQL to
+/// exit.
 async fn leave_recovery(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
@@ -196,7 +202,8 @@ async fn leave_recovery(
     end_recovery_again(context, timeline).await
 }
 
-/// Says once which restore_command holds up the promotion: one that may have WAL of another site has minutes.
+/// Logs once which restore_command process is delaying the promotion. A command that may fetch
+/// another site's WAL is allowed several minutes.
 async fn tell_waiting(
     context: &NodeContext,
     server: &Server,
@@ -211,9 +218,10 @@ async fn tell_waiting(
     std::future::pending().await
 }
 
-/// Promotes with the restore_command. `None`: PostgreSQL ended. It asks the archive first, also for a
-/// segment that it has, and ends where that file is too short. Where only the archive may have the
-/// newest WAL, the file may still be on its way, and is asked for again until `patience` is over.
+/// Promotes with restore_command enabled. Returns `None` if PostgreSQL exited. PostgreSQL tries the
+/// archive first, even for a segment that it has, and exits if the archived file is too short. If
+/// the newest WAL may exist only in the archive, the file may still be being copied there, so it is
+/// retried until `time_limit` expires.
 async fn end_recovery_with_archive(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
@@ -239,7 +247,7 @@ async fn end_recovery_with_archive(
     promoted.map(Some)
 }
 
-/// Promotes after a restart, which has removed the files of the skipped timelines, and may have
+/// Promotes after a restart, which has removed the files of the skipped timelines and may have
 /// changed the port.
 async fn end_recovery_again(
     context: &Rc<NodeContext>,
@@ -250,14 +258,15 @@ async fn end_recovery_again(
     end_recovery(context, (&server, session), timeline).await
 }
 
-/// Promotes, ends clients that hold up replay, and gives up a recovery_end_command that hangs, or that has ended
-/// PostgreSQL. `reserved` is the timeline that was set aside for this lease.
+/// Promotes the standby, terminates sessions that block replay, and abandons a recovery_end_command
+/// that hangs or has caused PostgreSQL to exit. `reserved` is the timeline reserved for this lease.
 async fn end_recovery(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
     reserved: u32,
 ) -> Result<(u32, Lsn), Problem> {
-    // Much has been asked and written since the first look: the guard may have ended.
+    // Check again, because the guard may have exited during the queries and writes since the first
+    // check.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let promoted = tokio::select! {
         promoted = server.promote_with(session, PROMOTE_MAX) => promoted,
@@ -287,10 +296,11 @@ async fn go_on_as_primary(context: &Rc<NodeContext>) -> Result<(u32, Lsn), Probl
     context.server()?.promote(PROMOTE_MAX).await
 }
 
-/// Runs `pre_promote`, if it is set. Where it fails, this node may not lead for the ttl.
+/// Runs `pre_promote` if it is set. If it fails, this node may not lead for one ttl.
 ///
 /// # Errors
-/// It ended with another exit code than 0, or not within [`PRE_PROMOTE_MAX`].
+/// Returns an error if the script exits with a non-zero code or does not finish within
+/// [`PRE_PROMOTE_MAX`].
 pub async fn pre_promote(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     pre_promote_within(context, PRE_PROMOTE_MAX).await
 }
@@ -301,7 +311,7 @@ async fn pre_promote_within(context: &Rc<NodeContext>, limit: Duration) -> Resul
     if let Err(problem) = script.run().await {
         tracing::warn!(%problem, "pre_promote said no: another member shall lead");
         context.seen.borrow_mut().pre_promote_failed = Some((clock::now(), clock::wall()));
-        // The arbiter has to know it before the lease goes back.
+        // The arbiter must learn of the failure before the lease is released.
         monitor::poll(context, 0).await;
         return Err(problem);
     }

@@ -1,4 +1,4 @@
-//! Proposals for the log, and waits for other members.
+//! Proposes commands to the Raft log and waits for other members.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use surus_pure::problem::Problem;
 const PROPOSE_MAX: Duration = Duration::from_millis(PROPOSE_MS_MAX);
 const STEP: Duration = Duration::from_millis(50);
 
-/// Proposes the command until it is applied or refused. Without a time limit: the flow's delay ends
-/// it. The command may be in the log more than once.
+/// Proposes `command` until it is applied or rejected. There is no timeout; the flow's delay
+/// cancels the operation. The command may be appended to the Raft log more than once.
 ///
 /// # Errors
-/// The reason why it was refused.
+/// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
     let command = with_wall_clock(command);
     loop {
@@ -39,7 +39,7 @@ pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Repo
     }
 }
 
-/// The command with the wall clock in its texts for operators; pure code has no clock.
+/// Fills in the command's wall-clock timestamps for operators, because pure code has no clock.
 fn with_wall_clock(command: Command) -> Command {
     match command {
         Command::AddHistory { mut row, timeline, way } => {
@@ -53,8 +53,8 @@ fn with_wall_clock(command: Command) -> Command {
     }
 }
 
-/// Waits until the member, or any where none is named, reports that it has received the shutdown
-/// checkpoint's record, too.
+/// Waits until `member`, or any member if none is given, reports that it has received all WAL
+/// including the shutdown checkpoint record.
 pub async fn await_received(
     context: &Rc<NodeContext>,
     member: Option<&str>,
@@ -74,11 +74,11 @@ pub async fn await_received(
     }
 }
 
-/// Waits until the candidate of a switchover can take over quickly. The reason for the wait is kept
-/// for the log, because the flow's delay may cancel this operation.
+/// Waits until the candidate of a switchover can take over quickly. The reason for the wait is
+/// stored for logging, because the flow's delay may cancel this operation.
 ///
 /// # Errors
-/// The reason why waiting cannot help.
+/// Returns the reason why waiting cannot help.
 pub(crate) async fn await_ready(
     context: &Rc<NodeContext>,
     member: Option<&str>,
@@ -105,16 +105,16 @@ pub(crate) async fn await_ready(
         if wait.is_first_round() {
             context.until_view_changes(STEP).await;
         } else {
-            // Each answer changes the view, and a standby that is catching up needs its CPU.
+            // Each response changes the view, and a standby that is catching up needs its CPU.
             tokio::time::sleep(STEP).await;
         }
     }
 }
 
-/// Makes this node a learner. Without a time limit: the caller's ends it.
+/// Makes this node a learner. There is no timeout; the caller applies one.
 ///
 /// # Errors
-/// The reason why the vote is kept.
+/// Returns the reason why the node remains a voter.
 pub async fn give_up_vote(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let (reply, answer) = oneshot::channel();
     context.consensus.do_send(GiveUpVote(reply));
@@ -129,7 +129,8 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::HistoryRow;
 
-    /// The leader hands over once its last record is elsewhere, too: `lsn` is where that begins.
+    /// The leader hands over once another member also has its last record. `lsn` is the start of
+    /// that record.
     #[actix::test]
     async fn a_member_has_a_record_when_it_is_past_its_begin() {
         let node = MadeUp::new("");
@@ -146,7 +147,7 @@ mod tests {
         assert_eq!(received(91).await, Some(Ok(Report::Received { by: "n2".into() })));
     }
 
-    /// A node that stops with its vote may take the majority along.
+    /// A node that stops while it is still a voter may cost the cluster its majority.
     #[actix::test]
     async fn a_vote_that_is_kept_is_not_told_as_given_up() {
         let node = MadeUp::new("");

@@ -1,4 +1,4 @@
-//! Recovery of a restored cluster: its progress, and the check of its end against the target.
+//! Monitors the recovery of a restored cluster and checks its end against the recovery target.
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -14,9 +14,9 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
 const STEP: Duration = Duration::from_millis(250);
-/// Number of refused logins after which the refusal is the result.
+/// Number of rejected logins after which the rejection is returned as the error.
 const DENIALS_MAX: u32 = 20;
-/// Time without progress after which recovery is shown with a hint.
+/// Time without progress after which a hint is shown for the recovery.
 const STILL: Duration = Duration::from_secs(10);
 const WHERE: &str = "SELECT pg_catalog.pg_is_in_recovery(), \
     pg_catalog.pg_last_wal_replay_lsn(), pg_catalog.pg_last_xact_replay_timestamp()::text, \
@@ -29,15 +29,15 @@ enum Look {
     Denied(Problem),
 }
 
-/// Number of logins that PostgreSQL has refused.
+/// Number of logins that PostgreSQL has rejected.
 #[derive(Default)]
 struct Denials(u32);
 
 impl Denials {
-    /// Counts one more.
+    /// Counts a rejected login.
     ///
     /// # Errors
-    /// The refusal itself, after too many of them.
+    /// Returns the rejection once there have been too many.
     fn note(&mut self, why: Problem) -> Result<(), Problem> {
         if self.0 >= DENIALS_MAX {
             return Err(why);
@@ -47,7 +47,7 @@ impl Denials {
     }
 }
 
-/// The progress that is shown; removed when the operation ends or is cancelled.
+/// Clears the published progress when the operation finishes or is cancelled.
 struct Shown(Rc<NodeContext>);
 
 impl Drop for Shown {
@@ -57,11 +57,11 @@ impl Drop for Shown {
     }
 }
 
-/// Waits until PostgreSQL is out of recovery, and shows its progress, with a hint while it waits
-/// for an operator. Without a time limit: the flow's delay ends it.
+/// Waits until PostgreSQL has finished recovery and publishes its progress, with a hint while it is
+/// waiting for an operator. There is no timeout; the flow's delay cancels the operation.
 ///
 /// # Errors
-/// PostgreSQL ended, or refuses our login again and again.
+/// Returns an error if PostgreSQL exits or repeatedly rejects Surus's login.
 pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
     let _doing = context.doing(PgState::StartingAfterBootstrap);
@@ -98,7 +98,7 @@ fn show(context: &NodeContext, progress: RecoveryProgress) {
     context.wake.poll.notify_one();
 }
 
-/// Advice for the operator; empty while recovery goes on by itself.
+/// Returns advice for the operator, or an empty string while recovery is progressing normally.
 fn hint(server: &Server, progress: &RecoveryProgress, stands: bool) -> String {
     let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
@@ -141,10 +141,11 @@ async fn look(server: &Server) -> Look {
     })
 }
 
-/// Reads where recovery stopped. Precondition: PostgreSQL is out of recovery.
+/// Reads where recovery stopped. Precondition: PostgreSQL has finished recovery.
 ///
 /// # Errors
-/// It stopped elsewhere than at the configured target, or does not answer.
+/// Returns an error if recovery did not stop at the configured target, or the server does not
+/// respond.
 pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
     let _doing = context.doing(PgState::StartingAfterBootstrap);
@@ -162,8 +163,9 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     Ok(Report::Recovered(end))
 }
 
-/// Refuses a recovery that lacks commits from before its target. PostgreSQL follows the newest timeline, which an
-/// earlier restore from the same archive may have begun: that has nothing of what was written behind its own target.
+/// Rejects a recovery that lacks commits from before its target. PostgreSQL follows the newest
+/// timeline, which an earlier restore from the same archive may have created. That timeline
+/// contains nothing that was written after the earlier restore's target.
 async fn must_have_all(server: &Server, end: &RecoveryEnd) -> Result<(), Problem> {
     if !end.asked.starts_with("recovery_target_time = ") {
         return Ok(());
@@ -235,7 +237,7 @@ mod tests {
         assert_eq!(told("", false, false), "");
     }
 
-    /// Else an operator waits for hours to hear of a wrong password.
+    /// Otherwise an operator would wait for hours to learn of a wrong password.
     #[test]
     fn a_login_that_is_refused_again_and_again_is_an_error() {
         let mut denials = Denials::default();
@@ -244,7 +246,8 @@ mod tests {
         assert!(ends());
     }
 
-    /// Clients would write to a cluster that lacks what they had, or has what was to go.
+    /// Otherwise clients would write to a cluster that lacks data they had, or contains data that
+    /// was meant to be discarded.
     #[actix::test]
     async fn a_recovery_that_missed_its_target_has_failed() {
         let node = MadeUp::new("");
@@ -258,7 +261,8 @@ mod tests {
         assert!(missed.says("not at the recovery_target_xid `7`"), "{missed}");
     }
 
-    /// Ten o'clock was too early, and five past ten had nothing more. Source: pgbackrest/pgbackrest#2590.
+    /// A restore to 10:00 was too early, and a second restore to 10:05 would contain no additional
+    /// data. Source: pgbackrest/pgbackrest#2590.
     #[actix::test]
     async fn a_later_target_is_not_looked_for_behind_an_earlier_restore() {
         let node = MadeUp::new("");

@@ -1,5 +1,5 @@
-//! Build of a replica: the checks before it, the copy with its progress, and the wait for its
-//! stream.
+//! Builds a replica: the preliminary checks, the copy with its progress, and the wait for
+//! streaming.
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,11 +28,11 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
 
-/// Checks the method, its source and the room on the disk. Changes no data.
+/// Checks the method, its source and the free disk space. Changes no data.
 ///
 /// # Errors
-/// The program is missing, an option is unknown, the source does not answer, is another cluster or of
-/// another major version, or the room does not suffice.
+/// Returns an error if the command is missing, an option is unknown, there is not enough free
+/// space, or the source does not respond, is a different cluster or has a different major version.
 pub async fn check_method(
     context: &Rc<NodeContext>,
     name: &str,
@@ -75,9 +75,9 @@ pub async fn check_method(
     }
 }
 
-/// Refuses a remote that is another cluster, and a source of another major version than the programs here:
-/// PostgreSQL would not start on its copy, which may take hours. Without `bin_dir` programs of that version are looked
-/// for first.
+/// Rejects a remote that is a different cluster, and a source whose major version differs from the
+/// local binaries. PostgreSQL would not start on the base backup, which may take hours. If
+/// `bin_dir` is not set, binaries of the source's version are searched for first.
 async fn must_be_readable(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem> {
     let version = match source.is_remote() {
         true => remote_monitor::must_be_same_cluster(context).await?.server_version,
@@ -85,7 +85,7 @@ async fn must_be_readable(context: &Rc<NodeContext>, source: &Source) -> Result<
     };
     let major = Version(version).major();
     if major == 0 {
-        // Its PostgreSQL does not answer.
+        // The source's PostgreSQL is not responding.
         return Ok(());
     }
     inspect::choose_programs(context, major).await?;
@@ -93,7 +93,7 @@ async fn must_be_readable(context: &Rc<NodeContext>, source: &Source) -> Result<
     unfit.map_or(Ok(()), |why| Err(problem!("{} cannot be copied: {why}", source.member)))
 }
 
-/// The configured method of this name; `None` for the built-in one.
+/// Returns the configured method called `name`, or `None` for the built-in method.
 fn custom(context: &NodeContext, name: &str) -> Result<Option<ReplicaMethod>, Problem> {
     if name == BASEBACKUP {
         return Ok(None);
@@ -106,22 +106,25 @@ fn custom(context: &NodeContext, name: &str) -> Result<Option<ReplicaMethod>, Pr
     })
 }
 
-/// Connection of a tool to the source, with the replication user's password alone.
+/// Returns the connection that a replica method uses for the source. It contains only the
+/// replication user's password.
 async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<Remote, Problem> {
     let address = HostPort { host: source.host.clone(), port: source.port };
     let passfile = pgpass(&context.postgresql()?.replication, &address);
     Ok(Remote { passfile, ..replication_remote(context, source).await? })
 }
 
-/// The same, with the places of the source's tablespaces, which a copy fills.
+/// Like [`login`], but also includes the locations of the source's tablespaces, which the copy
+/// populates.
 async fn remote(context: &Rc<NodeContext>, source: Option<&Source>) -> Result<Remote, Problem> {
     let Some(source) = source else { return Ok(Remote::default()) };
     let tablespaces = tablespaces(&context.postgresql()?, source).await;
     Ok(Remote { tablespaces, ..login(context, source).await? })
 }
 
-/// The places of the source's tablespaces; empty where it does not say. A remote cluster may have several hosts, and
-/// knows our superuser, too: a copy of it has no other roles.
+/// Returns the locations of the source's tablespaces, or none if it does not report them. A remote
+/// cluster may have several hosts. It also has this cluster's superuser, because a replica of it
+/// has the same roles.
 async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
     for host in source.host.split(',') {
         let at = Source { host: host.trim().to_owned(), ..source.clone() };
@@ -133,13 +136,14 @@ async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// Runs one replica method. Programs and leftovers of an earlier copy are removed first; with
-/// `keep_data` the WAL that waits for the archive is handed over instead. Data that must be
-/// preserved is moved aside in both cases. Postcondition: the data directory counts as unfinished
-/// until a server runs on the copy.
+/// Runs one replica method. Processes and stale files of an earlier attempt are removed first; with
+/// `keep_data`, pending WAL is archived instead of removing files. In both cases, data that must be
+/// preserved is moved aside. Postcondition: the data directory is marked as unfinished until a
+/// server runs on it.
 ///
 /// # Errors
-/// The data directory holds other data, or the method failed, or pg_basebackup hangs.
+/// Returns an error if the data directory holds foreign data, the method fails, or pg_basebackup
+/// hangs.
 pub async fn copy_cluster(
     context: &Rc<NodeContext>,
     name: &str,
@@ -180,8 +184,8 @@ pub async fn copy_cluster(
     Ok(Report::Done)
 }
 
-/// Keeps the restore_command that the tool wrote, if the method's section allows that. Else it is
-/// dropped, with a warning where no other is configured.
+/// Keeps the restore_command that the method wrote, if the method's section allows it. Otherwise
+/// the command is discarded, with a warning if no other command is configured.
 async fn keep_recovery(
     context: &NodeContext,
     server: &Server,
@@ -203,11 +207,12 @@ async fn keep_recovery(
     server.keep_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
 }
 
-/// Checks the copy and gives it a number. Data of a server that already runs is adopted instead, if
-/// there is no cluster yet: it keeps the number that this node gave it.
+/// Verifies the copied data and assigns it a new copy ID. If the cluster does not exist yet, the
+/// data of an already running server is adopted instead and keeps any copy ID that this node
+/// assigned to it.
 ///
 /// # Errors
-/// There is no cluster, or it has another version or identity.
+/// Returns an error if there is no cluster, or it has a different version or system identifier.
 pub async fn verify_copy(
     context: &Rc<NodeContext>,
     wanted: Option<String>,
@@ -220,9 +225,9 @@ pub async fn verify_copy(
         if !known && !server.inspect().await?.started_by_us {
             adoption::warn(context, &server).await;
         }
-        // A server that runs was verified before it started: only its identity is read. Created or
-        // adopted data has no number yet; at a repetition it has one, and the log may count on
-        // that.
+        // A running server was verified before it started, so only its identifier is read.
+        // Bootstrapped or adopted data has no copy ID yet. On a retry it has one, and the
+        // replicated state may rely on it.
         context.seen.borrow_mut().local_copy.id = server.number_copy().await?;
         let system_identifier = server.control().await?.system_identifier;
         return Ok(Report::Identified { system_identifier });
@@ -232,11 +237,12 @@ pub async fn verify_copy(
     Ok(Report::Identified { system_identifier })
 }
 
-/// Waits until the copy streams, restores from an archive or is out of recovery; a node that shall
-/// not stream is done when PostgreSQL answers. Without a time limit: the flow's delay ends it.
+/// Waits until the new replica streams, restores from an archive or has left recovery. A `nostream`
+/// node is done once PostgreSQL responds. There is no timeout; the flow's delay cancels the
+/// operation.
 ///
 /// # Errors
-/// PostgreSQL ended.
+/// Returns an error if PostgreSQL exits.
 pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let nostream = context.config().tags.nostream();
     loop {
@@ -260,11 +266,13 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     }
 }
 
-/// Finds out whether a copy is to blame that PostgreSQL does not run on it: by what PostgreSQL leaves
-/// behind, as its words may be in any language, and with its logging collector.
+/// Determines whether the copied data is the reason that PostgreSQL does not run. This relies on
+/// the files that PostgreSQL leaves behind, because its messages may be localized or sent to the
+/// logging collector.
 ///
 /// # Errors
-/// The data directory cannot be looked at, which says nothing of the copy.
+/// Returns an error if the data directory cannot be inspected, which implies nothing about the
+/// data.
 pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
     let server = context.server()?;
     let found = server.inspect().await?;
@@ -281,7 +289,8 @@ pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
         let fault = if is_stuck { StartFault::Copy } else { StartFault::Elsewhere };
         return Ok(Report::Examined(fault));
     }
-    // PostgreSQL writes this file when it has its port, its memory and its libraries: the data is next.
+    // PostgreSQL writes this file after it has its port, memory and libraries, immediately before
+    // it reads the data.
     let options = server.data_dir.join("postmaster.opts");
     let has_read = server.files().is_there(&options)?;
     let label = found.backup_label.as_ref();

@@ -1,4 +1,4 @@
-//! Comparison of the own WAL with a source's history.
+//! Compares the local WAL with a source's timeline history.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,20 +19,22 @@ use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
 
-/// Number of polls within which a standby that was pointed elsewhere streams, or does not.
+/// Number of polls within which a repointed standby must start streaming.
 const STREAM_LOOKS: u32 = 10;
 const STREAM_PAUSE: Duration = Duration::from_millis(300);
-/// Time for counting what the leader lacks, and for writing it into the log; the rejoin goes on without it.
+/// Timeout for counting the commits that the leader lacks and recording them in the Raft log. The
+/// rejoin continues without that record.
 const REPORT_MAX: Duration = Duration::from_secs(8);
 /// Limit for the last attempt to count the loss, immediately before pg_rewind removes the WAL.
 const LAST_REPORT_MAX: Duration = Duration::from_secs(120);
 
-/// Waits until the source is out of recovery, then compares our WAL with its history. Without a
-/// time limit: the flow's delay ends it.
+/// Waits until the source has left recovery, then compares the local WAL with the source's history.
+/// There is no timeout; the flow's delay cancels the operation.
 ///
 /// # Errors
-/// The source does not answer or no longer leads, the leader of a standby cluster is behind us, or
-/// the disk has no room for the pg_rewind that is due. None of these says that we have diverged.
+/// Returns an error if the source does not respond or no longer leads, the standby leader is behind
+/// this node, or there is not enough free space for the required pg_rewind. None of these implies
+/// divergence.
 pub async fn check_divergence(
     context: &Rc<NodeContext>,
     source: Source,
@@ -77,7 +79,8 @@ pub async fn check_divergence(
         if !follows && !source.is_remote() {
             report_loss(context, &server, &lineage, is_another, REPORT_MAX).await;
         }
-        // A failure counts before pg_rewind, when the archive has been offered what waits for it.
+        // Ignore a failure here. The check is enforced before pg_rewind, after pending WAL has been
+        // archived.
         free_space::for_wal(context, &server, (&source, &lineage)).await.ok();
         free_space::for_rewind(context, &server).await?;
     }
@@ -85,15 +88,17 @@ pub async fn check_divergence(
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })
 }
 
-/// In a pause nothing is rewound by itself: says why this standby does not follow.
+/// Publishes why this standby is not following, because nothing is rewound automatically during a
+/// pause.
 fn tell_waiting(context: &NodeContext, source: &Source, found: &Divergence) {
     let waits = found.yes && !source.is_remote() && context.view().cluster.is_paused();
     let upstream = waits.then_some((&*source.member, &*found.because));
     context.seen.borrow_mut().remarks.upstream_waits(upstream);
 }
 
-/// The difference between our timeline and another one of the same number, on which the source is or was. The
-/// leader of a standby cluster may have all that we wrote as a primary.
+/// Describes a timeline ID collision: the local timeline differs from a timeline with the same ID
+/// that the source is or was on. Second primaries are not checked for in a standby cluster, whose
+/// leader may have everything that this node wrote as a primary.
 pub(super) async fn namesake(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -115,7 +120,8 @@ pub(super) async fn namesake(
     Ok(beside.filter(|_| is_other))
 }
 
-/// The difference between our timeline and the one of that number which the source has written as a second primary.
+/// Describes how the local timeline differs from the timeline with the same ID that the source
+/// wrote as a second primary.
 async fn other_timeline(
     context: &NodeContext,
     server: &Server,
@@ -131,7 +137,8 @@ async fn other_timeline(
     Ok(view.cluster.other_timeline(&source.member, beside_on, (timeline, &way)))
 }
 
-/// True when the source accepts writes on this timeline: else it has that timeline from us.
+/// Returns true if the source accepts writes on this timeline. Otherwise it received that timeline
+/// from this node.
 async fn writes_on(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -145,15 +152,16 @@ async fn writes_on(
     Ok(server.probe(&remote).await?.accepts_writes)
 }
 
-/// The latest answer of the source's PostgreSQL; `None` while that does not answer. The report
-/// may have expired, so use the answer only as a reason to refuse the source.
+/// Returns the latest SQL facts of the source, or `None` while its PostgreSQL is not responding.
+/// The report may have expired, so use the facts only as a reason to reject the source.
 pub(super) fn heard_sql<'a>(view: &'a View, source: &Source) -> Option<&'a SqlFacts> {
     let heard = view.facts.values().find(|heard| heard.facts.name == source.member);
     heard.and_then(|heard| heard.facts.sql.as_ref())
 }
 
-/// Writes into the log how much of our WAL the leader lacks, before it is taken away. Without that the
-/// log has only what the former leader had reported. The leader may have another timeline of our number.
+/// Records in the Raft log how much local WAL the leader lacks, before that WAL is discarded.
+/// Otherwise the cluster knows only what the former leader last reported. `is_another` means that
+/// the leader has a different timeline with the same ID.
 async fn report_loss(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -199,7 +207,7 @@ async fn try_report_loss(
     let timeline = server.control().await?.position().0;
     let ours = server.own_history(timeline)?;
     let Some(left) = parted(timeline, ours.as_deref(), leader, is_another) else { return Ok(()) };
-    // The files of a timeline hold no WAL from before its beginning.
+    // A timeline's files contain no WAL from before its start.
     let began = ours.and_then(|way| way.last().copied()).map_or(left.at, |parent| parent.at);
     let (end, commits) = server.wal_from(timeline, began.max(left.at)).await?;
     let found = Some(Found { member: context.config().name.clone(), commits });
@@ -211,8 +219,9 @@ async fn try_report_loss(
     Ok(())
 }
 
-/// True when this standby streams the timeline. Only then it knows its own for sure: its control
-/// file is as old as its last restartpoint. Diverged data cannot stream, and costs this wait.
+/// Returns true if this standby streams `timeline`. Only then is its timeline certain, because its
+/// control file is as old as its last restartpoint. Diverged data cannot stream, so it incurs the
+/// full wait.
 async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
     for _ in 0..STREAM_LOOKS {
         if !context.seen.borrow().server.postmaster_alive {
@@ -228,7 +237,7 @@ async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
     false
 }
 
-/// Refuses the comparison while the leader of a standby cluster can still get our timeline.
+/// Rejects the comparison while the standby leader can still receive this node's timeline.
 fn wait_for_standby_leader(
     context: &NodeContext,
     source: &Source,
@@ -246,10 +255,11 @@ fn wait_for_standby_leader(
     Ok(())
 }
 
-/// Waits until the leader is ready. Another member is compared with as it is.
+/// Waits until the leader is ready. A source that is not the leader is compared without waiting.
 ///
 /// # Errors
-/// It no longer leads: then it is not the server to compare with.
+/// Returns an error if the source stops being the leader, because it is then the wrong server to
+/// compare with.
 async fn leader_is_ready(context: &NodeContext, source: &Source) -> Result<(), Problem> {
     let follows = context.dynamic().standby_cluster.is_some();
     let ready = || {
@@ -269,8 +279,8 @@ async fn leader_is_ready(context: &NodeContext, source: &Source) -> Result<(), P
     Ok(())
 }
 
-/// True for a leader that accepts writes: before its promotion it has its old history still. The
-/// leader of a standby cluster never accepts writes, and has to run.
+/// Returns true for a leader that accepts writes; before its promotion it still has its old
+/// history. A standby leader never accepts writes and only needs to be running.
 fn is_ready(facts: &Facts, follows: bool) -> bool {
     let standby = follows && facts.phase == Phase::LeadingStandby && facts.sql.is_some();
     facts.is_writable() || standby

@@ -1,4 +1,4 @@
-//! Change of a standby's upstream, and its end.
+//! Changes or removes a standby's upstream.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -10,10 +10,12 @@ use crate::operations::start_stop;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::problem::Problem;
 
-/// Points the standby at another upstream by a reload; one that does not run is started with it.
+/// Points the standby at another upstream with a reload. A stopped standby is started with that
+/// upstream.
 ///
 /// # Errors
-/// PostgreSQL runs as a primary, the data is another cluster's, or the reload failed.
+/// Returns an error if PostgreSQL is running as a primary, the data belongs to a different cluster,
+/// or the reload fails.
 pub async fn point_upstream(
     context: &Rc<NodeContext>,
     source: Option<Source>,
@@ -37,10 +39,11 @@ pub async fn point_upstream(
     Ok(Report::Done)
 }
 
-/// Takes the upstream out of the standby's files, and waits until no process receives WAL.
+/// Removes the upstream from the standby's files and waits until no process is receiving WAL.
 ///
 /// # Errors
-/// No standby runs or answers, the reload failed, or the stream does not end.
+/// Returns an error if no standby is running or responding, the reload fails, or streaming does not
+/// stop.
 pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
     let runs = server.hold_postmaster().await?.is_some();
@@ -50,7 +53,7 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
     let files = config_files::files(context, &server, Some(&None)).await?;
     server.reload_with(&files).await?;
     server.end_receiver().await?;
-    // What an earlier poll finds does not count any more: that position was not the last one.
+    // Supersede the results of earlier polls, whose LSN may not have been final.
     monitor::poll(context, 0).await;
     Ok(Report::Done)
 }
@@ -62,7 +65,7 @@ mod tests {
     use crate::postgres::testing::{Process, facts, serving};
     use surus_pure::postgres::state::Role;
 
-    /// It would write on, with the settings of a standby.
+    /// Otherwise the primary would keep accepting writes with a standby's settings.
     #[actix::test]
     async fn a_running_primary_is_pointed_nowhere() {
         let node = MadeUp::new("");
@@ -72,7 +75,8 @@ mod tests {
         assert!(refused.says("runs as a primary"), "{refused}");
     }
 
-    /// A script that holds the address of the standby leader would keep it beside the next one.
+    /// Otherwise a callback that manages the standby leader's address would keep it while the next
+    /// standby leader also has it.
     #[actix::test]
     async fn a_standby_leader_that_follows_a_member_changes_its_role() {
         let node = MadeUp::new("");
@@ -85,7 +89,8 @@ mod tests {
         assert_eq!(node.context.seen.borrow().called.role, Some(Role::Replica));
     }
 
-    /// What it received until then may have been acknowledged, and the next leader is chosen by it. Promise P2.
+    /// WAL received up to that point may have been acknowledged, and the next leader is chosen by
+    /// this LSN (P2).
     #[actix::test]
     async fn a_last_position_is_asked_for_once_nothing_is_received() {
         let node = MadeUp::new("");

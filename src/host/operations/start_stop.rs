@@ -1,4 +1,4 @@
-//! Start and stop of PostgreSQL.
+//! Starts and stops PostgreSQL.
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -25,19 +25,20 @@ use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
-/// Time in which `pg_ctl stop` polls once more: twice its interval and a little.
+/// Time within which `pg_ctl stop` polls at least once more: slightly more than twice its interval.
 const PG_CTL_LOOKS: Duration = Duration::from_millis(250);
-/// The same of one that a busy machine keeps from it, at most.
+/// Maximum wait for a `pg_ctl stop` that is delayed by a busy host.
 const PG_CTL_LOOKS_MAX: Duration = Duration::from_secs(3);
-/// Limit for a child to notice, at its first wait, that its postmaster has ended.
+/// Timeout for a child process to notice, at its first wait, that its postmaster has exited.
 const CHILD_END_MAX: Duration = Duration::from_secs(2);
 
-/// Starts PostgreSQL with the files of its role; one that runs already is left alone, and waited for. A
-/// postmaster that outlives a cancelled start is found by the next one.
+/// Starts PostgreSQL with the configuration files for its role. A server that is already running is
+/// left as it is and awaited. A postmaster that outlives a cancelled start is found by the next
+/// start.
 ///
 /// # Errors
-/// The guard is not armed for a primary, there is no cluster or another one's data, PostgreSQL
-/// ended, or (within a build) WAL that the copy needs is missing.
+/// Returns an error if the guard is not armed for a primary, the data directory holds no cluster or
+/// a different cluster, PostgreSQL exits, or, during a build, required WAL is missing.
 pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     if let StartAs::Restored { epoch, method } = &start_as {
         return bootstrap::start_restored(context, *epoch, method).await;
@@ -45,7 +46,8 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     let server = context.server()?;
     let _doing = context.doing(PgState::Starting);
     if let Some(held) = server.hold_postmaster().await? {
-        // A child that a postmaster forked just before its end looks like one until it ends.
+        // A child that a postmaster forked just before exiting looks like a postmaster until it
+        // exits too.
         let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
         if named.is_some() || !held.ended_within(CHILD_END_MAX).await {
             let server = context.listening_at(named.and_then(|file| file.port))?;
@@ -54,7 +56,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
             let ready = if is_primary { Ready::ReadWrite } else { Ready::Accepting };
             let begun = server.await_ready(&held, ready);
             until_ready(context, begun, server.misses_segment()).await?;
-            context.seen.borrow_mut().versions.applied = None; // not known whose files it has
+            context.seen.borrow_mut().versions.applied = None; // its files are unknown
             return started(context, &server, &start_as).await;
         }
     }
@@ -67,7 +69,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         StartAs::Standby { source } => (Some(source), Ready::Accepting),
     };
     if !server.files().is_there(&server.data_dir.join("PG_VERSION"))? {
-        // Our files in an empty directory would look like foreign data.
+        // Surus's configuration files in an otherwise empty directory would look like foreign data.
         return Err(problem!("{} holds no cluster to start", server.data_dir.display()));
     }
     must_be_ours(context, &server).await?;
@@ -92,24 +94,28 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         server.write_passfile(&source::passfile(&config, source)).await?;
     }
     if standby.is_some() {
-        // Who leads again later must not wait for the standbys of then.
+        // If this node becomes leader again later, it must not wait for its former synchronous
+        // standbys.
         context.sync_names.take();
         logical::install(context, &server, &files).await;
     }
     let_pg_ctl_see(context, &server).await?;
     if let StartAs::Primary { epoch } = &start_as {
-        // Much has been read and written since: the guard may have ended.
+        // Check again, because the guard may have exited during the reads and writes since the
+        // first check.
         guard::must_be_armed(context, *epoch)?;
     }
     let begun = restore_command::start(context, &server, &files, (standby, ready));
     if until_ready(context, begun, server.misses_segment()).await? {
-        // A change that came meanwhile found no server to reload: the housekeeping has to do it now.
+        // A change that arrived in the meantime found no server to reload, so housekeeping must
+        // apply it now.
         context.seen.borrow_mut().versions.applied = version;
     }
     started(context, &server, &start_as).await
 }
 
-/// Waits for a start; one within a build fails once recovery `lacks` a segment of WAL, which is named.
+/// Waits for a start. During a build, the start fails as soon as `missing_segment` returns the name
+/// of a WAL segment that recovery lacks.
 async fn until_ready<T>(
     context: &NodeContext,
     begun: impl Future<Output = Result<T, Problem>>,
@@ -125,23 +131,23 @@ async fn until_ready<T>(
     }
 }
 
-/// True where a copy may just have been made: the first leader of a standby cluster makes its own while it creates
-/// the cluster.
+/// Returns true in the phases in which a replica may just have been built. The first leader of a
+/// standby cluster builds its own data during bootstrap.
 fn may_build(phase: Phase) -> bool {
     matches!(phase, Phase::Building | Phase::Initialising)
 }
 
-/// Argument that replaces the flush of every file before recovery by one call for the whole file
-/// system: they were flushed when the copy was made or rewound.
+/// Returns the argument that replaces the per-file fsync before recovery with one call for the
+/// whole file system. The files were already flushed by the build or rewind.
 fn trust_the_flush(version: Version) -> Option<String> {
     let has_it = version.has(Feature::RECOVERY_INIT_SYNC_METHOD);
     has_it.then(|| String::from("--recovery_init_sync_method=syncfs"))
 }
 
-/// Waits until an operator's `pg_ctl stop` has seen the end of the server. It looks ten times a
-/// second for one without a lock file, and would never see a stop that a start follows at once.
-/// After a crash the lock file is there, and nothing waits for it. On a busy machine pg_ctl may look
-/// late: while it runs, the server is not started for a few seconds.
+/// Waits until an operator's `pg_ctl stop` has observed the shutdown. pg_ctl checks ten times per
+/// second whether the lock file is gone, and would miss a stop that is immediately followed by a
+/// start. After a crash the lock file remains and no wait is needed. On a busy host pg_ctl may
+/// check late, so the start is delayed by up to a few seconds while it is running.
 async fn let_pg_ctl_see(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let Some(at) = context.seen.borrow_mut().server.died_at.take() else { return Ok(()) };
     if server.files().is_there(&server.data_dir.join("postmaster.pid"))? {
@@ -154,12 +160,12 @@ async fn let_pg_ctl_see(context: &NodeContext, server: &Server) -> Result<(), Pr
     Ok(())
 }
 
-/// Checks that the data belongs to this cluster, as it may have been replaced since the last
-/// inspection: two clusters never serve under one scope (promise P3). Postcondition: the copy has a
-/// number, without which the log never counts on it.
+/// Checks that the data belongs to this cluster, because it may have been replaced since the last
+/// inspection and two clusters must never serve under one scope (P3). Postcondition: the data has a
+/// copy ID, without which the replicated state never relies on it.
 ///
 /// # Errors
-/// It is another cluster's data, or cannot be read.
+/// Returns an error if the data belongs to a different cluster or cannot be read.
 pub async fn must_be_ours(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     if context.view().cluster.system_identifier().is_none() {
         return Ok(());
@@ -167,10 +173,10 @@ pub async fn must_be_ours(context: &NodeContext, server: &Server) -> Result<(), 
     must_be_ours_by(context, server, &server.control().await?).await
 }
 
-/// As [`must_be_ours`], by a control file that was read just now.
+/// Like [`ensure_same_cluster`], but uses a control file that has just been read.
 ///
 /// # Errors
-/// It is another cluster's data, or the copy cannot be numbered.
+/// Returns an error if the data belongs to a different cluster or no copy ID can be assigned.
 pub async fn must_be_ours_by(
     context: &NodeContext,
     server: &Server,
@@ -209,8 +215,9 @@ async fn started(
         let again = server.clone();
         server.held.changing(move || again.mark_started()).await??;
     }
-    // It serves from now on, and load balancers go by these facts: what follows takes its time. The callback comes with
-    // them: the next cycle would take the server for one that was here before this daemon, and call it, too.
+    // Publish now, because the server is in service, load balancers rely on these facts, and the
+    // remaining steps are slow. Run the callback at the same time. Otherwise the next HA loop
+    // iteration would assume that the server predates this daemon and run the callback too.
     context.seen.borrow_mut().shown.doing = None;
     monitor::poll(context, 0).await;
     callbacks::started(context, role);
@@ -226,15 +233,15 @@ async fn started(
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
 }
 
-/// Stops PostgreSQL, after `before_stop` where the stop was ordered; that script may fail or hang,
-/// which is only logged. Reports the shutdown checkpoint after a clean stop alone.
+/// Stops PostgreSQL. A requested stop first runs `before_stop`; if that script fails or hangs, this
+/// is only logged. The shutdown checkpoint is reported only after a clean shutdown.
 ///
 /// # Errors
-/// A process of the data directory is left, or that cannot be determined.
+/// Returns an error if a process is still using the data directory, or this cannot be determined.
 pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, Problem> {
     let server = context.server()?;
     before_stop::run(context, &server, mode).await;
-    // Not earlier: until here it serves as before.
+    // Do not set the state earlier, because the server is in service until this point.
     let _doing = context.doing(PgState::Stopping);
     context.seen.borrow_mut().shown.rest = PgState::Stopped;
     let stopped = server.stop(mode, Some(limit(context))).await?;
@@ -256,8 +263,9 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     Ok(Report::At { timeline: stopped.timeline, lsn: stopped.checkpoint })
 }
 
-/// The role of the server that was just stopped. One in recovery has the role that scripts were told last, as in
-/// Patroni: a standby leader may have lost its lease meanwhile.
+/// Returns the role of the server that was just stopped. As in Patroni, a server in recovery has
+/// the role that was last passed to the callbacks, because a standby leader may have lost its lease
+/// in the meantime.
 fn role_until_now(context: &NodeContext) -> Role {
     let seen = context.seen.borrow();
     match (seen.shown.role, seen.called.role) {
@@ -267,10 +275,11 @@ fn role_until_now(context: &NodeContext) -> Role {
     }
 }
 
-/// Writes a checkpoint, and more while that makes the stop shorter; reports where the last one is.
+/// Writes a checkpoint, and repeats it while that shortens the shutdown. Reports the location of
+/// the last checkpoint.
 ///
 /// # Errors
-/// PostgreSQL does not run, or its control file cannot be read.
+/// Returns an error if PostgreSQL is not running or its control file cannot be read.
 pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     let server = context.server()?;
     let begun = Instant::now();
@@ -295,7 +304,7 @@ async fn repeat_checkpoint(server: &Server, first: Duration) -> Result<(), Probl
     Ok(())
 }
 
-/// Time for a fast stop, before the server is stopped at once.
+/// Returns the timeout for a fast shutdown, after which an immediate shutdown is used.
 fn limit(context: &NodeContext) -> Duration {
     let seen = context.seen.borrow();
     let hands_over = seen.node_state == Some(State::SwitchingOver);
@@ -303,14 +312,14 @@ fn limit(context: &NodeContext) -> Duration {
     Duration::from_millis(context.dynamic().fast_stop_ms(writes, hands_over))
 }
 
-/// Limit for archive_command; the switchover that waits for it has its own.
+/// Timeout for archive_command. The switchover that waits for it has a separate timeout.
 const SHIP_MAX: Duration = Duration::from_secs(600);
 
-/// Archives the file that holds the shutdown checkpoint. Precondition: PostgreSQL is stopped. Does
-/// nothing where it does not archive.
+/// Archives the WAL file that contains the shutdown checkpoint. Precondition: PostgreSQL is
+/// stopped. Does nothing if archiving is disabled.
 ///
 /// # Errors
-/// archive_command failed or took too long.
+/// Returns an error if archive_command fails or times out.
 pub async fn ship_wal(
     context: &Rc<NodeContext>,
     timeline: u32,

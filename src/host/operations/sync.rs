@@ -1,4 +1,4 @@
-//! Changes of synchronous_standby_names.
+//! Changes synchronous_standby_names.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,22 +14,23 @@ use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
 
 const SETTING: &str = "synchronous_standby_names";
-/// Limit for the value to be in force; the next cycle tries again.
+/// Timeout for the value to take effect. The next HA loop iteration retries.
 const IN_FORCE_TIMEOUT: Duration = Duration::from_secs(5);
 const STEP: Duration = Duration::from_millis(50);
 
-/// Puts synchronous_standby_names into force. Where commits wait for no standby yet, the first
-/// value names one that does not exist, until they are seen to wait. An empty value leaves the
-/// operator's own in force, where there is one.
+/// Applies a synchronous_standby_names value. If commits do not wait for any standby yet, a
+/// nonexistent standby is set first, until commits are observed to wait. An empty value leaves the
+/// operator's value, if any, in effect.
 ///
 /// # Errors
-/// The value is not in force in time; the one before it may be, or the intermediate one.
+/// Returns an error if the value does not take effect in time. The previous or the intermediate
+/// value may then be in effect.
 pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Report, Problem> {
     let done = put(context, value).await;
-    // The next decision must know the value in force, also after a failure half-way.
+    // The next decision needs the effective value, even after a partial failure.
     monitor::poll(context, 0).await;
     if context.seen.borrow().server.sql.as_ref().is_some_and(waits_in_vain) {
-        // Patroni's sentence: alerts look for it.
+        // This is Patroni's message, which alerts match.
         tracing::warn!(
             "No active replication connections from Patroni members and synchronous_mode_strict is \
              requested: commits wait until a standby is there"
@@ -38,9 +39,10 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
     done.map(|()| Report::Done)
 }
 
-/// Waits until commits do not wait for this standby.
+/// Waits until commits no longer wait for this standby.
 pub async fn leave_set(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    // The leader takes a standby out of the set once it knows of its restart.
+    // The leader removes a standby from the synchronous set once it learns of the standby's
+    // restart.
     monitor::poll(context, 0).await;
     loop {
         let view = context.view();
@@ -59,7 +61,8 @@ async fn put(context: &Rc<NodeContext>, value: String) -> Result<(), Problem> {
         let files = config_files::files(context, &server, None).await?;
         return server.reload_with(&files).await.map(|_| ());
     }
-    // Under names that no standby has nothing was acknowledged: what was known of them is so of the next.
+    // Nothing was acknowledged under names that match no standby, so the next value can take over
+    // as the timeline's first value.
     let first = context.seen.borrow_mut().server.take_first_names();
     if !value.is_empty() && server.may_wait_for_nobody().await? {
         put_names(context, &server, STRICT_PLACEHOLDER).await?;
@@ -84,7 +87,7 @@ mod tests {
     use crate::postgres::testing::{Process, facts, serving};
     use surus_pure::cluster::state::Sync;
 
-    /// Its restart would hold up the commits of the leader.
+    /// Otherwise the standby's restart would block the leader's commits.
     #[actix::test]
     async fn a_standby_waits_until_no_commit_waits_for_it() {
         let node = MadeUp::new("");
@@ -99,7 +102,7 @@ mod tests {
         assert!(leaves("n2", Duration::from_secs(30)).await);
     }
 
-    /// The log would count on standbys that no commit waits for.
+    /// Otherwise the replicated state would rely on standbys that no commit waits for.
     #[actix::test]
     async fn names_that_no_server_took_over_are_not_set() {
         let node = MadeUp::new("");
@@ -107,7 +110,8 @@ mod tests {
         assert!(node.context.seen.borrow().serial > 0, "it looks which names are in force now");
     }
 
-    /// From n2 to n3 and back: n2 would count as a standby that has all that was acknowledged. Promise P2.
+    /// After a change from n2 to n3 and back, n2 would otherwise be assumed to have every
+    /// acknowledged commit (P2).
     #[actix::test]
     async fn names_that_were_replaced_are_no_longer_the_first() {
         let node = MadeUp::new("");
@@ -116,7 +120,8 @@ mod tests {
         assert_eq!(node.context.seen.borrow().server.first_names, None);
     }
 
-    /// Clients would hang after a change of the leader: a standby that has everything reports every ten seconds.
+    /// Otherwise clients would hang after a leader change, because a standby that is caught up
+    /// reports only every ten seconds.
     #[actix::test]
     async fn commits_that_the_new_standbys_have_are_looked_for() {
         let node = MadeUp::new("");

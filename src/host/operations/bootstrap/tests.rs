@@ -9,7 +9,8 @@ use crate::os::clock;
 use crate::postgres::testing::control_data;
 use surus_pure::postgres::guc::recovery::Restored;
 
-/// A node that creates its cluster by the method `pitr`, which runs the program `restore`.
+/// Returns a node that bootstraps its cluster with the method `pitr`, which runs the command
+/// `restore`.
 fn restoring() -> MadeUp {
     let more = "bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: DIR/bin/restore}}\n";
     let node = MadeUp::new(more);
@@ -17,7 +18,8 @@ fn restoring() -> MadeUp {
     node
 }
 
-/// Half of one would be started, and one by another section is of another backup, or of another time.
+/// Otherwise a partial restore would be started. A restore made with a different section comes from
+/// another backup or point in time.
 #[actix::test]
 async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
     let node = restoring();
@@ -39,7 +41,8 @@ async fn only_a_whole_restore_by_the_same_section_is_gone_on_with() {
     }
 }
 
-/// What it needs may come later. It counted as done, and no cluster was ever created.
+/// The backup that the method needs may appear later. If the empty run counted as done, no cluster
+/// would ever be created.
 #[actix::test]
 async fn a_method_that_ended_well_and_left_nothing_runs_again() {
     let node = restoring();
@@ -53,7 +56,8 @@ async fn a_method_that_ended_well_and_left_nothing_runs_again() {
     assert_eq!(std::fs::read_to_string(&ran).expect("it ran").lines().count(), 2);
 }
 
-/// It ends as a primary. The control file is read between the two looks at the guard. Promise P1.
+/// The restored server becomes a primary. The control file is read between the two guard checks
+/// (P1).
 #[actix::test]
 async fn nothing_restored_is_started_beside_a_guard_that_has_ended() {
     let node = restoring();
@@ -75,7 +79,8 @@ async fn nothing_restored_is_started_beside_a_guard_that_has_ended() {
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
-/// The next life of the daemon would start the backup without them, and never come to the target.
+/// Otherwise the next daemon run would start the backup without those files and never reach the
+/// target.
 #[actix::test]
 async fn a_recovery_has_begun_once_its_files_are_written() {
     let node = restoring();
@@ -89,8 +94,8 @@ async fn a_recovery_has_begun_once_its_files_are_written() {
     assert_eq!(server.bootstrap_marker(), Ok(Some(own.at(Phase::Restored))));
 }
 
-/// Clients would write to a cluster that is thrown away if its recovery fails. And with smaller settings than the
-/// backed up primary had PostgreSQL does not recover.
+/// Otherwise clients could write to a cluster that is discarded if its recovery fails. PostgreSQL
+/// also refuses to recover with lower settings than the backed-up primary had.
 #[actix::test]
 async fn a_recovery_has_its_own_rules_and_large_enough_settings() {
     let node = restoring();
@@ -103,7 +108,7 @@ async fn a_recovery_has_its_own_rules_and_large_enough_settings() {
     assert!(arguments.iter().any(|all| all == "--max_connections=300"), "{arguments:?}");
 }
 
-/// It may have taken hours, however often other attempts have failed.
+/// A restore may have taken hours, so it is kept no matter how many other attempts have failed.
 #[actix::test]
 async fn a_finished_restore_of_another_method_is_always_kept() {
     let node = MadeUp::new("");
@@ -118,7 +123,7 @@ async fn a_finished_restore_of_another_method_is_always_kept() {
     assert!(node.dir.path().join("data.failed_bootstrap/PG_VERSION").exists());
 }
 
-/// pgBackRest and Barman write it beside recovery.signal.
+/// pgBackRest and Barman write the target together with recovery.signal.
 #[actix::test]
 async fn a_target_that_the_program_has_set_is_kept() {
     let node = MadeUp::new("");
@@ -133,7 +138,7 @@ async fn a_target_that_the_program_has_set_is_kept() {
     assert!(how().keeps_auto_conf && how().keeps_signals && how().recovers);
 }
 
-/// The tool knows nothing of the wrapper around its archive.
+/// The restore tool does not know about the wrapper around its archive.
 #[actix::test]
 async fn beside_a_target_of_the_program_the_section_counts() {
     let node = MadeUp::new("");
@@ -149,7 +154,7 @@ async fn beside_a_target_of_the_program_the_section_counts() {
     assert_eq!(std::fs::read_to_string(auto).expect("it is there"), target);
 }
 
-/// They would promote what was restored.
+/// Trigger files would promote the restored server.
 #[test]
 fn trigger_files_of_a_method_are_known() {
     let conf = json!({"trigger_file": "a", "promote_trigger_file": "b", "other": "c"});
@@ -196,7 +201,8 @@ async fn rules_of_the_file_follow_those_of_initdb() {
     }
 }
 
-/// Else it shows after all of initdb, and that is moved aside for it.
+/// Otherwise the conflict would show only after initdb has finished, and its result would be moved
+/// aside.
 #[actix::test]
 async fn a_port_is_taken_where_the_server_would_listen() {
     let mut own = MadeUp::new("").context.postgresql().expect("the section");
@@ -214,7 +220,8 @@ async fn a_port_is_taken_where_the_server_would_listen() {
     assert_eq!(port_is_free(&own), Ok(()));
 }
 
-/// That a cluster has no checksums, or the locale of its host, shows when it is full of data.
+/// Missing checksums or a locale inherited from the host are noticed only when the cluster is full
+/// of data.
 #[actix::test]
 async fn initdb_is_given_the_options_of_the_file() {
     let node = MadeUp::new("bootstrap: {dcs: {ttl: 30}, initdb: [data-checksums]}\n");
@@ -225,7 +232,7 @@ async fn initdb_is_given_the_options_of_the_file() {
     node.install("initdb", &script);
     let data = node.dir.path().join("data");
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
-    // No address of this host: its port is free.
+    // This is not a local address, so the port counts as free.
     let mut config = (*node.context.config()).clone();
     config.postgresql.as_mut().expect("its section").listen_addresses = "192.0.2.1".into();
     *node.context.config.write().expect("it is whole") = Arc::new(config);
@@ -234,14 +241,14 @@ async fn initdb_is_given_the_options_of_the_file() {
     assert!(given.contains("--data-checksums"), "{given}");
 }
 
-/// Nothing listens there: it would fail if it asked.
+/// No server is listening, so any query would fail.
 #[actix::test]
 async fn a_superuser_without_a_password_is_left_as_it_is() {
     let node = MadeUp::new("");
     assert_eq!(create_superuser(&node.context).await, Ok(Report::Done));
 }
 
-/// The operator's databases and roles would be missing for ever.
+/// Otherwise the operator's databases and roles would never be created.
 #[actix::test]
 async fn a_script_that_was_interrupted_is_run_again() {
     let script = "sh -c 'echo >> DIR/ran; test -e DIR/mended'";

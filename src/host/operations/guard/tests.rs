@@ -9,7 +9,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;
 
-/// A flow that promotes or stops it sees to the guard itself.
+/// A flow that promotes or stops the server manages the guard itself.
 #[actix::test]
 async fn only_a_leader_that_writes_lacks_its_guard() {
     let node = MadeUp::new("");
@@ -25,7 +25,7 @@ async fn only_a_leader_that_writes_lacks_its_guard() {
     assert!(must_be_armed(&node.context, 0).is_err(), "there is none");
 }
 
-/// Nothing else would end it with its lease while this daemon hangs. Promise P1.
+/// Nothing else would fence the server at lease expiry if this daemon hangs (P1).
 #[actix::test]
 async fn a_leader_for_which_no_guard_can_be_had_is_stopped() {
     let node = MadeUp::new("");
@@ -56,7 +56,8 @@ async fn a_leader_for_which_no_guard_can_be_had_is_stopped() {
     assert!(!running.ends_well(), "it was ended by a signal");
 }
 
-/// The flow has disarmed that of an earlier server: this one would go on without any. Promise P1.
+/// The flow disarmed the guard of an earlier server. The current server must not continue without a
+/// guard (P1).
 #[actix::test]
 async fn a_leader_misses_its_guard_though_an_earlier_one_was_disarmed() {
     let node = MadeUp::new("");
@@ -70,7 +71,7 @@ async fn a_leader_misses_its_guard_though_an_earlier_one_was_disarmed() {
     assert!(node.context.guarding.missing_since.get().is_some(), "none can be started");
 }
 
-/// It may be armed until a deadline that is not known: a lower ttl has to wait. Promise P1.
+/// The guard may be armed with an unknown deadline, so a lower ttl must wait (P1).
 #[actix::test]
 async fn a_guard_that_was_noted_and_is_not_found_may_be_there() {
     let node = MadeUp::new("");
@@ -81,8 +82,8 @@ async fn a_guard_that_was_noted_and_is_not_found_may_be_there() {
     assert!(!lock(&node.context.guarding.deadline).knows_guard);
 }
 
-/// It was too late when it was armed. The time without one went on, and the next that was late cost the leader its
-/// server at once.
+/// The guard responded too late during arming. If the unguarded timer kept running, the next late
+/// guard would make the leader stop its server immediately.
 #[actix::test]
 async fn a_guard_that_answers_ends_the_time_without_one() {
     let node = MadeUp::new("");
@@ -100,8 +101,8 @@ async fn a_guard_that_answers_ends_the_time_without_one() {
     assert!(tokio::time::timeout(Duration::from_secs(30), ends).await.is_ok());
 }
 
-/// It was started in the place of one that had ended, and a look that it needs failed: the leader wrote on without any.
-/// Promise P1.
+/// The guard replaced one that had exited, and a check needed for arming failed. The leader must
+/// not keep accepting writes unguarded (P1).
 #[actix::test]
 async fn a_guard_that_could_not_be_armed_is_armed_later() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -122,7 +123,7 @@ async fn a_guard_that_could_not_be_armed_is_armed_later() {
     assert!(is_armed);
 }
 
-/// The time without a guard is counted for a server that would write on without its lease.
+/// The unguarded timer runs only for a server that would keep accepting writes without its lease.
 #[actix::test]
 async fn only_a_server_that_writes_misses_its_guard() {
     let node = MadeUp::new("");
@@ -141,7 +142,7 @@ async fn only_a_server_that_writes_misses_its_guard() {
     assert!(!misses(false, State::Leading, false).await);
 }
 
-/// Its lease runs out although the cluster is paused, and then another one leads.
+/// The leader's lease expires although the cluster is paused, and then another member takes over.
 /// Spec: PA-40.
 #[actix::test]
 async fn a_leader_that_is_replaced_in_a_pause_misses_its_guard() {
@@ -158,7 +159,7 @@ async fn a_leader_that_is_replaced_in_a_pause_misses_its_guard() {
     assert!(!misses(None).await && misses(Some(3)).await);
 }
 
-/// The program that fills the data directory may want to make it itself.
+/// The command that populates the data directory may need to create it itself.
 #[tokio::test]
 async fn only_the_parent_of_a_missing_data_directory_is_made() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -173,7 +174,8 @@ async fn only_the_parent_of_a_missing_data_directory_is_made() {
     assert!(parent.is_dir() && !server.data_dir.exists());
 }
 
-/// A device that is left without its last word resets a machine whose PostgreSQL was stopped in order.
+/// A device that is closed without the magic close character resets a host whose PostgreSQL was
+/// stopped cleanly.
 #[actix::test]
 async fn the_watchdog_stands_down_with_its_guard() {
     let node = MadeUp::with_watchdog();
@@ -188,8 +190,8 @@ async fn the_watchdog_stands_down_with_its_guard() {
     assert!(said.ends_with('V'), "{said}");
 }
 
-/// The daemon was killed, and its guard had no turn for two seconds when the next one disarmed it: the device counted
-/// on, and reset a healthy machine.
+/// The daemon was killed, and its guard had not been scheduled for two seconds when the next daemon
+/// disarmed it. The watchdog must not keep counting down and reset a healthy host.
 #[actix::test]
 async fn a_guard_that_is_late_leaves_no_watchdog_counting() {
     let node = MadeUp::with_watchdog();
@@ -202,7 +204,8 @@ async fn a_guard_that_is_late_leaves_no_watchdog_counting() {
     assert_eq!(std::io::read_to_string(reader).expect("it reads"), "V");
 }
 
-/// The one would end the server at once, and the other not at its deadline. Promise P1.
+/// A guard with a past deadline would fence the server immediately, and a guard that has not read
+/// its deadline would not fence it in time (P1).
 #[actix::test]
 async fn a_guard_has_read_a_deadline_that_is_ahead() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -221,7 +224,7 @@ async fn a_guard_has_read_a_deadline_that_is_ahead() {
     assert_eq!(unread.named(), running.pid().unsigned_abs(), "its directory may be moved");
 }
 
-/// It would end no server at its deadline. Promise P1.
+/// A hung guard would not fence the server at its deadline (P1).
 #[actix::test]
 async fn a_guard_that_hangs_is_not_armed() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -237,8 +240,8 @@ async fn a_guard_that_hangs_is_not_armed() {
     assert!(refused.says("the guard could not be started"), "{refused}");
 }
 
-/// On a busy machine it had no turn for a second. The cluster that was being created was given up for that, a restart
-/// of the leader failed, and a promotion went to another member. Promise P7.
+/// On a busy host the guard may not be scheduled for a second. That must not abort a bootstrap,
+/// fail a leader's restart or hand a promotion to another member (P7).
 #[actix::test]
 async fn a_guard_that_is_late_is_waited_for() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -252,8 +255,8 @@ async fn a_guard_that_is_late_is_waited_for() {
     arm_guard(&node.context, 3).await.expect("it reads its page in the end");
 }
 
-/// Else it would end a healthy server, or a lower ttl not count under its lease: another node would wait for the longer
-/// one.
+/// Otherwise the guard would fence a healthy server, or a lower ttl would not take effect under its
+/// lease and another node would wait for the longer one.
 #[actix::test]
 async fn a_guard_that_was_armed_is_bound_to_renewals() {
     let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -270,8 +273,8 @@ async fn a_guard_that_was_armed_is_bound_to_renewals() {
     assert_eq!(guard.armed(), Some((3, renewed)));
 }
 
-/// Nothing that could write is begun without it: a kernel that stops would leave PostgreSQL to go on beside the next
-/// leader.
+/// Nothing that could accept writes is started without the watchdog. After a kernel stall,
+/// PostgreSQL would otherwise continue concurrently with the next leader.
 #[actix::test]
 async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
     let node = MadeUp::new("watchdog: {mode: required, device: DIR/absent}\n");
@@ -288,8 +291,8 @@ async fn no_guard_is_armed_without_a_watchdog_that_is_required() {
     assert_eq!(earlier.armed(), Some((2, deadline)));
 }
 
-/// Nothing else would end that server, or the sessions that a killed one has left, with the lease while this daemon
-/// hangs. Promise P1.
+/// If this daemon hangs, nothing else would fence that server, or the sessions that a killed server
+/// left behind, at lease expiry (P1).
 #[actix::test]
 async fn a_guard_stays_armed_beside_a_server_that_may_write() {
     let node = MadeUp::new("");
@@ -300,7 +303,7 @@ async fn a_guard_stays_armed_beside_a_server_that_may_write() {
     assert!(disarm_guard(&node.context).await.is_err());
     let is_followed = lock(&node.context.guarding.deadline).guard.is_some();
     assert!(guard.armed().is_some() && is_followed);
-    // That would tell a standby, which does not write.
+    // This file would identify a standby, which accepts no writes.
     let signal = node.dir.path().join("data/standby.signal");
     std::os::unix::fs::symlink(&signal, &signal).expect("a link that leads nowhere");
     disarm_guard(&node.context).await.expect_err("it cannot be seen what it is");

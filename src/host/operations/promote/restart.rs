@@ -1,4 +1,4 @@
-//! Restarts of a server that is being promoted, where a command of the operator's stands in the way.
+//! Restarts a server during its promotion when an operator-supplied command blocks the promotion.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,29 +16,32 @@ use surus_pure::problem::Problem;
 
 const FAST_STOP_MAX: Duration = Duration::from_millis(FAST_STOP_MS_MAX);
 
-/// Restarts a standby that is to be promoted without its restore_command, which hangs, or may have
-/// ended PostgreSQL. The next operation that points or starts it writes the files with the command
-/// again.
+/// Restarts a standby that is being promoted without its restore_command, which hangs or may have
+/// caused PostgreSQL to exit. The next operation that repoints or starts the server writes the
+/// command to the files again.
 ///
 /// # Errors
-/// It does not stop, the guard is not armed any more, or it does not start again.
+/// Returns an error if the server does not stop, the guard is no longer armed, or the server does
+/// not start again.
 pub async fn restart_without_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
     restart(context, Some(&None), Ready::Accepting, "restore_command = ''\n").await
 }
 
-/// Restarts a standby that ended while it was promoted, and needs its restore_command.
+/// Restarts a standby that exited during its promotion and needs its restore_command.
 ///
 /// # Errors
-/// As for [`restart_without_archive`].
+/// See [`restart_without_archive`].
 pub async fn restart_with_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
     restart(context, Some(&None), Ready::Accepting, "").await
 }
 
-/// Restarts a server that has left recovery but for its recovery_end_command, which hangs or has ended
-/// it. It goes on as a primary on the timeline that it has begun, and the command is not run again.
+/// Restarts a server that has finished recovery except for its recovery_end_command, which hangs or
+/// has caused it to exit. The server continues as a primary on its new timeline, and the command is
+/// not run again.
 ///
 /// # Errors
-/// It does not stop, the guard is not armed any more, or it does not start again.
+/// Returns an error if the server does not stop, the guard is no longer armed, or the server does
+/// not start again.
 pub async fn restart_without_end_command(context: &Rc<NodeContext>) -> Result<(), Problem> {
     restart(context, None, Ready::ReadWrite, "").await
 }
@@ -55,7 +58,7 @@ async fn restart(
     restore_command::forget(context);
     let server = context.listening_as_configured()?;
     must_be_ours(context, &server).await?;
-    // The stop took its time, and what is started here is about to write.
+    // Check again, because the shutdown took time and the new server is about to accept writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let mut files = config_files::files(context, &server, standby).await?;
     if let Some(text) = &mut files.postgresql_conf {

@@ -10,7 +10,8 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::Sync;
 use surus_pure::postgres::guc::recovery::setting_in;
 
-/// It was taken for one without a guard: PostgreSQL was stopped, and the lease given back.
+/// Otherwise the promotion would be treated as unguarded, PostgreSQL would be stopped and the lease
+/// released.
 #[actix::test]
 async fn a_promotion_outlives_a_restart_of_the_daemon() {
     let node = MadeUp::new("");
@@ -25,7 +26,7 @@ async fn a_promotion_outlives_a_restart_of_the_daemon() {
     assert!(!waits(clock::now(), long).await, "its guard stops PostgreSQL");
 }
 
-/// Its first writes would go by the settings of a standby.
+/// Otherwise the first writes would use a standby's settings.
 #[actix::test]
 async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
     let node = MadeUp::armed("  parameters_primary: {work_mem: 9MB}\n");
@@ -35,7 +36,7 @@ async fn a_standby_has_the_settings_of_a_primary_before_the_order() {
     assert_eq!(setting_in(&conf, "work_mem").as_deref(), Some("9MB"));
 }
 
-/// They may have been replaced since the last look. Promise P3.
+/// The data may have been replaced since the last inspection (P3).
 #[actix::test]
 async fn data_of_another_cluster_are_not_promoted() {
     let node = MadeUp::armed("");
@@ -44,7 +45,8 @@ async fn data_of_another_cluster_are_not_promoted() {
     assert!(refused.says("it is not started"), "{refused}");
 }
 
-/// They would count, and lack the first commits, which wait for no standby. Promise P2.
+/// The standbys would be considered synchronous but lack the first commits, which wait for no
+/// standby (P2).
 #[actix::test]
 async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
     let node = MadeUp::armed("");
@@ -58,7 +60,8 @@ async fn a_leader_is_not_promoted_again_while_its_standbys_count() {
     assert!(promote(&node.context, 0).await.is_err(), "it writes already: that is looked at");
 }
 
-/// Another leader may have begun it since. PostgreSQL was stopped for it, and another one led with less.
+/// Another leader may have started that timeline since. Reusing it would get PostgreSQL stopped and
+/// a member with less WAL elected.
 #[actix::test]
 async fn a_reserved_timeline_is_not_begun_again() {
     let node = MadeUp::armed("");
@@ -69,7 +72,8 @@ async fn a_reserved_timeline_is_not_begun_again() {
     assert_eq!((leads_again(4).await, leads_again(3).await), (true, false));
 }
 
-/// They may have been acknowledged, and a standby would count that lacks them. Promise P2.
+/// Such commits may have been acknowledged, and a standby that lacks them would be considered
+/// synchronous (P2).
 #[actix::test]
 async fn commits_that_were_not_seen_to_wait_may_not_have_waited() {
     let node = MadeUp::new("");
@@ -80,7 +84,7 @@ async fn commits_that_were_not_seen_to_wait_may_not_have_waited() {
     assert_eq!(node.context.seen.borrow().server.first_names, None, "it does not answer");
 }
 
-/// For five minutes nothing said why the cluster took no writes.
+/// Otherwise nothing would explain for five minutes why the cluster accepts no writes.
 #[actix::test]
 async fn a_promotion_says_that_it_waits_for_the_archive() {
     let node = MadeUp::new("");
@@ -101,7 +105,7 @@ async fn a_promotion_says_that_it_waits_for_the_archive() {
     assert!(warned.starts_with("the promotion waits for restore_command"), "{warned}");
 }
 
-/// It may have failed to cut off the former leader.
+/// The script may have failed to fence the former leader.
 #[actix::test]
 async fn a_node_leads_only_if_its_pre_promote_says_so() {
     let node = MadeUp::new("  pre_promote: test -e DIR/yes\n");
@@ -112,7 +116,7 @@ async fn a_node_leads_only_if_its_pre_promote_says_so() {
     assert!(pre_promote(&node.context).await.is_ok());
 }
 
-/// No answer is a no: another member has its turn.
+/// A timeout counts as a failure, and another member is tried.
 #[actix::test]
 async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
     let node = MadeUp::new("  pre_promote: sleep 600\n");
@@ -122,7 +126,7 @@ async fn a_pre_promote_that_hangs_forbids_the_promotion_in_time() {
     assert!(node.context.seen.borrow().pre_promote_failed.is_some(), "else it has the next turn");
 }
 
-/// PostgreSQL begins the first number that is free: another leader may begin it, too.
+/// PostgreSQL picks the first unused timeline ID, which another leader may also pick.
 #[actix::test]
 async fn a_promotion_leaves_out_timelines_before_its_own() {
     let node = MadeUp::armed("");
@@ -132,7 +136,7 @@ async fn a_promotion_leaves_out_timelines_before_its_own() {
     assert_eq!([2, 3, 4].map(is_left_out), [true, true, false]);
 }
 
-/// Returns once PostgreSQL was asked for something that was looked for.
+/// Returns once the fake PostgreSQL has received the expected query.
 async fn until_asked(asked: std::sync::mpsc::Receiver<bool>) {
     let is_asked = async {
         while !asked.try_iter().any(|is_it| is_it) {
@@ -142,7 +146,8 @@ async fn until_asked(asked: std::sync::mpsc::Receiver<bool>) {
     tokio::time::timeout(Duration::from_secs(30), is_asked).await.expect("it is asked");
 }
 
-/// PostgreSQL's own takes minutes, and a member that is to be rewound would wait for it.
+/// PostgreSQL's own checkpoint takes minutes, and a member that needs a rewind would have to wait
+/// for it.
 #[actix::test]
 async fn a_checkpoint_follows_a_promotion_at_once() {
     let node = MadeUp::armed("");
@@ -162,7 +167,8 @@ async fn a_checkpoint_follows_a_promotion_at_once() {
     until_asked(asked).await;
 }
 
-/// Replay would wait for their queries for ever where max_standby_streaming_delay is -1, and no client could write.
+/// With max_standby_streaming_delay = -1, replay would wait for their queries forever, and no
+/// client could write.
 #[actix::test]
 async fn a_promotion_looks_for_clients_that_hold_it_up() {
     let node = MadeUp::armed("");
@@ -184,7 +190,7 @@ async fn a_promotion_looks_for_clients_that_hold_it_up() {
     }
 }
 
-/// An archive may lack the WAL that it waits for, while another member could lead.
+/// The archive may lack the WAL that replay is waiting for, while another member could lead.
 #[actix::test]
 async fn a_promotion_ends_where_replay_stands_still() {
     let node = MadeUp::new("");
@@ -192,7 +198,7 @@ async fn a_promotion_ends_where_replay_stands_still() {
     let looks = AtomicU32::new(1);
     let moves = answering(move |_| vec![format!("0/{:X}", looks.fetch_add(1, SeqCst))]);
     let replays = Server { connection: moves.await, ..server.clone() };
-    // Longer than the pause between two looks.
+    // Longer than the poll interval.
     let limit = 1_500;
     let ends = tokio::time::timeout(Duration::from_secs(30), stands_still(&server, limit));
     tokio::select! {

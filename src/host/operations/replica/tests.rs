@@ -19,7 +19,8 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::{Machine, Record};
 use surus_pure::operation::{Method, ReinitOptions};
 
-/// Files that an interrupted copy had left there were in the way of every further one.
+/// Otherwise files that an interrupted base backup left in the tablespaces would block every
+/// further attempt.
 #[actix::test]
 async fn each_host_of_a_remote_is_asked_for_its_tablespaces() {
     let own = MadeUp::new("").context.postgresql().expect("the section");
@@ -39,7 +40,7 @@ async fn each_host_of_a_remote_is_asked_for_its_tablespaces() {
     assert_eq!(asked, BTreeSet::from(["127.0.0.1", "127.0.0.2"].map(String::from)));
 }
 
-/// A source that does not answer would cost two waits instead of one.
+/// Otherwise an unresponsive source would cost two timeouts instead of one.
 #[actix::test]
 async fn a_check_before_the_copy_asks_for_no_tablespaces() {
     let node = MadeUp::new("");
@@ -56,7 +57,7 @@ async fn a_check_before_the_copy_asks_for_no_tablespaces() {
     assert!(asked.is_err(), "only psql asks");
 }
 
-/// It would fail after hours, and fill the disk until then.
+/// Otherwise the copy would fill the disk and fail after hours.
 #[actix::test]
 async fn a_copy_that_does_not_fit_is_not_begun() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
@@ -75,7 +76,7 @@ async fn a_copy_that_does_not_fit_is_not_begun() {
     }
 }
 
-/// It is a program of the operator's, and may keep what it is given.
+/// The method is an operator's command and may store the credentials that it receives.
 #[actix::test]
 async fn a_tool_gets_the_password_for_replication_alone() {
     let more = "  authentication:\n    superuser: {username: boss, password: one}\n    \
@@ -87,11 +88,12 @@ async fn a_tool_gets_the_password_for_replication_alone() {
     assert_eq!(given.passfile, "h:5433:*:rep:other\n");
 }
 
-/// A replica method of the operator's.
+/// A custom replica method that does nothing.
 const COPIES_NOTHING: &str =
     "  create_replica_methods: [tool]\n  tool: {command: 'true', keep_data: true}\n";
 
-/// The newest were in use: the cluster was not known yet when the daemon began.
+/// The newest binaries were selected because the cluster's version was unknown when the daemon
+/// started.
 #[actix::test]
 async fn a_new_node_takes_programs_of_the_clusters_version() {
     let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/old/bin\n"));
@@ -107,7 +109,7 @@ async fn a_new_node_takes_programs_of_the_clusters_version() {
     assert_eq!(node.context.server().expect("it has one").bin_dir, old.join("bin"));
 }
 
-/// The whole cluster was copied first, and again after each pause.
+/// Otherwise the whole cluster would be copied first, and again after every backoff.
 #[actix::test]
 async fn a_source_of_another_version_is_not_copied() {
     let node = MadeUp::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/bin\n"));
@@ -124,7 +126,7 @@ async fn a_source_of_another_version_is_not_copied() {
     assert_eq!(checked(160_004).await, Ok(Report::Done));
 }
 
-/// PostgreSQL answers here, and has no walreceiver.
+/// In this test PostgreSQL responds but has no walreceiver.
 #[actix::test]
 async fn only_a_copy_that_shall_stream_is_waited_for_until_it_does() {
     let ready = async |more: &str| {
@@ -135,7 +137,7 @@ async fn only_a_copy_that_shall_stream_is_waited_for_until_it_does() {
     assert!(ready("tags: {nostream: true}\n").await && !ready("").await);
 }
 
-/// A backup that was not restored for long may be none.
+/// A backup that has not been restored for a long time may be unusable.
 /// Spec: CON-18.
 #[actix::test]
 async fn a_copy_in_service_proves_its_method() {
@@ -159,7 +161,7 @@ async fn a_copy_in_service_proves_its_method() {
     assert!(untried("tool").await.is_empty());
 }
 
-/// A new one would meet the same port in use, and may take hours.
+/// A new base backup may take hours and would hit the same port conflict.
 #[actix::test]
 async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
     let node = MadeUp::new("");
@@ -190,7 +192,8 @@ async fn a_copy_that_postgresql_has_not_read_is_not_to_blame() {
     assert_eq!(examined().await, StartFault::Copy, "it is another cluster's");
 }
 
-/// It had WAL that the next leader did not take over: PostgreSQL refused it for ten minutes before it was replaced.
+/// The data contains WAL that the next leader did not inherit. Otherwise PostgreSQL would reject it
+/// for ten minutes before it is replaced.
 #[actix::test]
 async fn a_copy_that_went_past_a_newer_timeline_is_to_blame() {
     let node = MadeUp::new("");
@@ -209,7 +212,7 @@ async fn a_copy_that_went_past_a_newer_timeline_is_to_blame() {
     assert_eq!(examined("1\t0/3000060\tb\n").await, found(StartFault::Copy));
 }
 
-/// A method may have restored whatever lay in its archive. Promise P3.
+/// A method may have restored whatever was in its archive (P3).
 #[actix::test]
 async fn a_copy_has_to_be_one_of_this_cluster() {
     let node = MadeUp::new("");
@@ -238,7 +241,7 @@ async fn a_method_that_left_the_file_is_not_the_built_in_one() {
     assert!(found("gone").is_err_and(|why| why.contains("is no longer among")));
 }
 
-/// Each build would end before it began.
+/// Otherwise every build would fail before it starts.
 #[actix::test]
 async fn a_method_that_only_the_standby_cluster_names_is_found() {
     let node = MadeUp::new("  archive: {command: copy}\n");
@@ -269,7 +272,7 @@ async fn a_tool_fills_the_directory_and_its_command_is_kept_if_wanted() {
     }
 }
 
-/// The copy would take the whole network of its leader, or put its WAL on the wrong disk.
+/// Otherwise the base backup would saturate the leader's network or put its WAL on the wrong disk.
 #[actix::test]
 async fn pg_basebackup_is_given_the_options_of_the_file() {
     let node = MadeUp::new("  basebackup: [{max-rate: 10M}]\n");
@@ -285,7 +288,8 @@ async fn pg_basebackup_is_given_the_options_of_the_file() {
     assert!(copied.is_err() && given.contains("--max-rate=10M"), "{given}");
 }
 
-/// What an earlier life of the daemon has begun would write to them as well. And no other node has the WAL that waits.
+/// An orphaned process of an earlier daemon run would also write to the data, and no other node has
+/// the pending WAL.
 #[actix::test]
 async fn data_are_left_to_a_tool_once_nothing_else_needs_them() {
     let node = MadeUp::new(

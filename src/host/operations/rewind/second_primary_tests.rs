@@ -1,4 +1,5 @@
-//! Histories after a second primary: a standby that was promoted, or an old leader that was started, by hand.
+//! Tests timeline histories after a second primary: a standby that was promoted manually, or an old
+//! leader that was started manually.
 use super::tests::on_timeline_2;
 use super::*;
 use crate::node::testing::MadeUp;
@@ -6,7 +7,7 @@ use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// True where the member n2, whose PostgreSQL has answered so, has another history than this node's.
+/// Returns true if member n2, reporting `sql`, has a different history than this node.
 async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {
     node.hear(Facts { raft_id: 2, name: "n2".into(), sql: Some(sql), ..Facts::default() });
     node.hear_itself();
@@ -16,7 +17,7 @@ async fn differs(node: &MadeUp, sql: SqlFacts, lineage: &Lineage) -> bool {
     found.expect("compared").is_some()
 }
 
-/// Each of the others would have cost this node a new copy.
+/// Reporting a collision in any of the other cases would needlessly rebuild this node.
 #[actix::test]
 async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
     let node = MadeUp::new("");
@@ -39,8 +40,8 @@ async fn only_one_that_writes_beside_what_ran_here_has_another_history() {
     assert!(differs(false, 1).await, "it was a second primary, and is a standby again");
 }
 
-/// Two standbys were promoted by hand at one position, and the other one has led since, and begun the next timeline.
-/// This one would follow with rows of its own.
+/// Two standbys were promoted manually at the same LSN. The other one has since become leader and
+/// started the next timeline. This node would follow with rows that only it has.
 #[actix::test]
 async fn what_was_written_by_hand_is_not_the_leaders_past() {
     let node = MadeUp::new("");
@@ -60,7 +61,7 @@ async fn what_was_written_by_hand_is_not_the_leaders_past() {
     assert!(!differs().await, "it has led there since");
 }
 
-/// pg_rewind goes by the number of the timeline, and would mix the two.
+/// pg_rewind relies on timeline IDs and would mix the two histories.
 #[actix::test]
 async fn a_leader_that_was_a_second_primary_has_another_history() {
     let node = MadeUp::new("");
@@ -75,8 +76,8 @@ async fn a_leader_that_was_a_second_primary_has_another_history() {
     assert!(differs(2).await && !differs(0).await);
 }
 
-/// In a pause a person has started the cluster's first leader once more, beside the present one. A new copy would take
-/// the place of its rewind.
+/// During a pause an operator started the cluster's first leader again, next to the current leader.
+/// It must be rewound, not rebuilt.
 #[actix::test]
 async fn an_old_leader_that_was_started_by_hand_is_rewound() {
     let node = MadeUp::new("");

@@ -10,7 +10,7 @@ use surus_pure::flow::node::State;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// A leader that was rewound never gets it, and a replica would wait for ever.
+/// A leader that was rewound never receives that timeline, and a replica would wait forever.
 #[actix::test]
 async fn only_a_standby_leader_that_can_get_our_timeline_is_waited_for() {
     let node = MadeUp::new("");
@@ -37,7 +37,7 @@ fn the_leader_of_a_standby_cluster_is_ready_though_it_never_writes() {
     assert!(!is_ready(&Facts { phase: Phase::Following, ..leads }, true));
 }
 
-/// Its data are on timeline 2, which began on 1 at 0/5000000.
+/// Puts the node's data on timeline 2, which forked from timeline 1 at 0/5000000.
 pub(super) fn on_timeline_2(node: &MadeUp) {
     node.install_programs();
     let server = node.context.server().expect("it has one");
@@ -48,7 +48,7 @@ pub(super) fn on_timeline_2(node: &MadeUp) {
     std::fs::write(way, "1\t0/5000000\ta\n").expect("written");
 }
 
-/// A rejoin would wait three seconds for it.
+/// Otherwise a rejoin would wait three seconds for it.
 #[actix::test]
 async fn a_server_that_does_not_run_is_not_waited_for() {
     let node = MadeUp::new("");
@@ -57,7 +57,7 @@ async fn a_server_that_does_not_run_is_not_waited_for() {
     assert_eq!(answer.ok(), Some(false));
 }
 
-/// Until its promotion it has the history of a standby: a node that has diverged would follow it.
+/// Until its promotion the leader has a standby's history, so a diverged node would follow it.
 #[actix::test]
 async fn nothing_is_compared_with_a_leader_that_does_not_write_yet() {
     let node = MadeUp::new("");
@@ -71,7 +71,7 @@ async fn nothing_is_compared_with_a_leader_that_does_not_write_yet() {
     assert!(early.is_err() && !asked.exists(), "{early:?}");
 }
 
-/// Another member is compared with as it is.
+/// A source that is not the leader is compared without waiting.
 #[actix::test]
 async fn a_leader_is_waited_for_until_it_writes() {
     let node = MadeUp::new("");
@@ -100,7 +100,7 @@ async fn a_leader_is_waited_for_until_it_writes() {
     assert!(ends.is_ok_and(|ready| ready.is_err()), "it is lost meanwhile");
 }
 
-/// A node that has more of timeline 1 than the member n2, which has left it for the next one.
+/// Returns a node that has more of timeline 1 than member n2, which has switched to timeline 2.
 fn diverged(more: &str) -> MadeUp {
     let node = MadeUp::new(more);
     node.install_programs();
@@ -116,7 +116,7 @@ async fn compared(node: &MadeUp) -> Result<bool, Problem> {
     Ok(matches!(report, Report::Diverged { yes: true, .. }))
 }
 
-/// Its control file is as old as its last restartpoint: for that it would get a new copy.
+/// A standby's control file is as old as its last restartpoint, which must not cause a rebuild.
 #[actix::test]
 async fn a_standby_that_streams_from_the_leader_has_not_diverged() {
     let node = diverged("");
@@ -125,7 +125,8 @@ async fn a_standby_that_streams_from_the_leader_has_not_diverged() {
     assert_eq!(compared(&node).await, Ok(false));
 }
 
-/// In a pause nothing is rewound by itself, and the operator has to know why this standby does not stream.
+/// Nothing is rewound automatically during a pause, and the operator must know why this standby is
+/// not streaming.
 /// Spec: PA-9.
 #[actix::test]
 async fn a_pause_shows_the_upstream_that_has_to_wait() {
@@ -140,7 +141,8 @@ async fn a_pause_shows_the_upstream_that_has_to_wait() {
     assert!(told(None).await.is_empty());
 }
 
-/// The rewind takes that away, and the log would have only what the last leader had told.
+/// The rewind discards that WAL, and the cluster would know only what the previous leader last
+/// reported.
 #[actix::test]
 async fn what_the_leader_lacks_is_counted_before_it_is_gone() {
     let node = diverged("");
@@ -149,7 +151,7 @@ async fn what_the_leader_lacks_is_counted_before_it_is_gone() {
     assert!(warned.starts_with("cannot tell how much the leader lacks"), "{warned}");
 }
 
-/// One that fails half-way costs the whole copy.
+/// A rewind that fails midway destroys the data.
 #[actix::test]
 async fn no_rewind_is_begun_that_does_not_fit() {
     let node = diverged("  use_pg_rewind: true\n");
@@ -159,7 +161,8 @@ async fn no_rewind_is_begun_that_does_not_fit() {
     assert!(refused.says("MB are needed"), "{refused}");
 }
 
-/// With one disk for data and WAL no rewind was begun that could have made room.
+/// Otherwise, with one disk for data and WAL, a rewind that could have freed space would never
+/// start.
 #[actix::test]
 async fn old_wal_goes_before_room_is_asked_for() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";
@@ -167,7 +170,7 @@ async fn old_wal_goes_before_room_is_asked_for() {
     let server = node.context.server().expect("it has one");
     let psql = std::fs::read_to_string(server.bin_dir.join("psql")).expect("it is there");
     node.install("psql", &psql.replace("0/3000000", "0/4000000"));
-    // One that was shut down before the leader left its timeline can follow as it is.
+    // A server that shut down before the leader left its timeline could follow without a rewind.
     node.install("pg_controldata", &control_data("in production"));
     node.context.seen.borrow_mut().node_state = Some(State::Rejoining);
     let old = server.data_dir.join("pg_wal/000000010000000000000001");
@@ -178,7 +181,8 @@ async fn old_wal_goes_before_room_is_asked_for() {
     assert!(matches!(report, Report::Diverged { yes: true, .. }) && !old.exists(), "{report:?}");
 }
 
-/// Its control file is as old as its last restartpoint. PostgreSQL would wait for ever for WAL that fits.
+/// A standby's control file is as old as its last restartpoint. PostgreSQL would wait forever for
+/// WAL that matches.
 #[actix::test]
 async fn a_standby_that_replayed_more_than_the_leader_diverged() {
     let node = diverged("");
@@ -194,7 +198,8 @@ async fn a_standby_that_replayed_more_than_the_leader_diverged() {
     assert_eq!(diverges(0x500_0000).await, Ok(true));
 }
 
-/// Else a site that wrote on would wait for ever for the stream of the other one. A standby there does not count.
+/// Otherwise a site that kept writing would wait forever to stream from the other site. A remote
+/// that is a standby is not compared.
 #[actix::test]
 async fn a_site_has_diverged_from_a_remote_that_writes() {
     let diverges = async |read_only: &str| {
@@ -212,7 +217,7 @@ async fn a_site_has_diverged_from_a_remote_that_writes() {
     assert!(diverges("off").await && !diverges("on").await);
 }
 
-/// Its members would be rewound to a timeline that it is about to leave.
+/// Otherwise the members would be rewound to a timeline that the standby leader is about to leave.
 #[actix::test]
 async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
     let node = diverged("");
@@ -222,7 +227,7 @@ async fn nothing_is_compared_with_a_standby_leader_that_is_behind() {
     assert!(refused.says("n2 is still on timeline 2, we on 3"), "{refused}");
 }
 
-/// The files of a timeline hold no WAL from before it.
+/// A timeline's files contain no WAL from before its start.
 #[actix::test]
 async fn a_loss_is_counted_from_the_begin_of_our_timeline() {
     let node = MadeUp::new("");

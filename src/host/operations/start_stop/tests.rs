@@ -15,7 +15,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::operation::Source;
 
-/// The commits that it acknowledged are on a standby then.
+/// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
 async fn primary_stop_timeout_is_for_a_synchronous_primary_that_fails() {
     let node = MadeUp::new("");
@@ -47,8 +47,8 @@ async fn a_start_waits_until_pg_ctl_has_seen_the_stop() {
     assert!(at_once.is_ok(), "it crashed: nobody has stopped it");
 }
 
-/// A busy machine may keep it from its next look. It would find the next server then, and say after a minute that this
-/// one does not stop.
+/// A busy host may delay pg_ctl's next check. It would then find the next server and report after a
+/// minute that the server does not shut down.
 #[actix::test]
 async fn a_start_waits_for_a_pg_ctl_that_looks_late() {
     let node = MadeUp::new("");
@@ -62,7 +62,8 @@ async fn a_start_waits_for_a_pg_ctl_that_looks_late() {
     assert!(pg_ctl.wait().expect("it ends").success());
 }
 
-/// A reload had brought another one: after the restart nothing answered at the old one, and the promotion failed.
+/// A reload changed the port. After the restart nothing responds on the old port, so the promotion
+/// would fail.
 #[actix::test]
 async fn a_restart_for_a_promotion_takes_the_configured_port() {
     let node = MadeUp::new("");
@@ -72,7 +73,7 @@ async fn a_restart_for_a_promotion_takes_the_configured_port() {
     assert_eq!(node.context.server().expect("it has one").connection.port, 5432);
 }
 
-/// A restore_command that hung at an earlier start may be what the next server, or pg_rewind, needs.
+/// The next server, or pg_rewind, may need a restore_command that hung during an earlier start.
 #[actix::test]
 async fn only_the_server_that_waited_for_its_archive_goes_without() {
     let node = MadeUp::new("");
@@ -89,7 +90,7 @@ async fn only_the_server_that_waited_for_its_archive_goes_without() {
     assert!(!lacks(false));
 }
 
-/// A standby that was started by hand, at port 2.
+/// Simulates a standby that was started manually on port 2.
 fn started_by_hand(node: &MadeUp) -> Process {
     node.install_programs();
     let server = node.context.server().expect("it has one");
@@ -99,7 +100,7 @@ fn started_by_hand(node: &MadeUp) -> Process {
     running
 }
 
-/// Two clusters would serve under one scope. Promise P3.
+/// Otherwise two clusters would serve under one scope (P3).
 #[actix::test]
 async fn a_running_server_of_another_cluster_is_not_taken_over() {
     let node = MadeUp::new("");
@@ -109,7 +110,7 @@ async fn a_running_server_of_another_cluster_is_not_taken_over() {
     assert!(refused.expect_err("it is another cluster's").says("it is not started"));
 }
 
-/// It was started by hand in a pause, with the port that a reload had brought.
+/// The server was started manually during a pause, on the port that a reload had configured.
 #[actix::test]
 async fn a_server_that_runs_already_is_asked_at_its_own_port() {
     let node = MadeUp::new("");
@@ -119,7 +120,7 @@ async fn a_server_that_runs_already_is_asked_at_its_own_port() {
     assert_eq!(node.context.seen.borrow().called.role, Some(Role::Replica), "scripts know it");
 }
 
-/// Its files may have been written by hand: the housekeeping writes them anew.
+/// The files may have been written manually, so housekeeping rewrites them.
 #[actix::test]
 async fn the_files_of_a_server_that_runs_already_are_not_known() {
     let node = MadeUp::new("");
@@ -132,7 +133,7 @@ async fn the_files_of_a_server_that_runs_already_are_not_known() {
     assert_eq!(node.context.pg_state(), PgState::Crashed, "no stop was ordered");
 }
 
-/// Load balancers go by the role, and the next leader is chosen by the position.
+/// Load balancers rely on the role, and the next leader is chosen by LSN.
 #[actix::test]
 async fn a_primary_that_was_stopped_is_told_as_demoted() {
     let node = MadeUp::new("");
@@ -146,7 +147,8 @@ async fn a_primary_that_was_stopped_is_told_as_demoted() {
     assert!(!node.context.seen.borrow().called.stop, "no script is told of a stop that was none");
 }
 
-/// Load balancers would send clients to it until it is gone. While the cluster is being created there are none.
+/// Otherwise load balancers would route clients to the server until it is gone. During bootstrap
+/// there are no clients.
 #[actix::test]
 async fn before_stop_runs_ahead_of_an_ordered_stop() {
     let runs = async |exists: bool| {
@@ -163,8 +165,8 @@ async fn before_stop_runs_ahead_of_an_ordered_stop() {
     assert!(runs(true).await && !runs(false).await);
 }
 
-/// The thread of a start that was called off works on for a moment: its mark would make a whole copy of what the
-/// next build has begun.
+/// The thread of a cancelled start keeps running briefly. Its marker file would declare the next
+/// build's partial data complete.
 #[actix::test]
 async fn a_copy_is_noted_as_started_in_its_turn() {
     let node = MadeUp::new("");
@@ -182,7 +184,8 @@ async fn a_copy_is_noted_as_started_in_its_turn() {
     assert_eq!((seen, server.unfinished()), (Ok(before), after));
 }
 
-/// Balancers were told 503 of a server that accepted clients, for as long as its settings were compared.
+/// Otherwise load balancers would get a 503 from a server that accepts clients, for as long as its
+/// settings are being compared.
 #[actix::test]
 async fn a_server_that_was_started_is_in_service_at_once() {
     let node = MadeUp::new("");
@@ -201,7 +204,7 @@ async fn a_server_that_was_started_is_in_service_at_once() {
         _ = started(&node.context, &server, &start_as) => false,
     };
     assert!(is_first, "its programs take their time");
-    // The next cycle of a standby leader would call on_start, too.
+    // Otherwise a standby leader's next HA loop iteration would also run on_start.
     assert_eq!(node.context.seen.borrow().called.role, Some(Role::Primary));
 }
 
@@ -211,7 +214,7 @@ fn a_copy_is_flushed_once_from_postgresql_14_on() {
     assert!(!trusted(13) && trusted(14) && trusted(18));
 }
 
-/// Its creation waited a day for WAL that no member had.
+/// Otherwise the bootstrap would wait a day for WAL that no member has.
 #[test]
 fn the_copy_of_a_new_standby_cluster_is_a_build_too() {
     assert!(may_build(Phase::Building) && may_build(Phase::Initialising));
@@ -229,7 +232,7 @@ async fn a_start_within_a_build_ends_as_its_postmaster_does() {
     }
 }
 
-/// It is copied anew then. Any other standby waits: its upstream may only be away.
+/// A new replica is then rebuilt. Any other standby waits, because its upstream may merely be down.
 #[actix::test]
 async fn only_a_new_copy_fails_for_wal_that_it_lacks() {
     let node = MadeUp::new("");
@@ -243,8 +246,8 @@ async fn only_a_new_copy_fails_for_wal_that_it_lacks() {
     assert!(fails(State::Building).await && !fails(State::Following).await);
 }
 
-/// The upstream would not let it in. And its logical slots are those of its time as the leader: a consumer that went on
-/// with them would miss changes.
+/// Otherwise the upstream would reject the login. The node's logical slots also date from its time
+/// as leader, and a consumer that resumed from them would miss changes.
 #[actix::test]
 async fn a_start_as_a_standby_sees_to_its_password_and_slots() {
     let more = "  authentication:\n    superuser: {username: boss}\n    \
@@ -264,7 +267,7 @@ async fn a_start_as_a_standby_sees_to_its_password_and_slots() {
     assert!(!staged.exists(), "the copies that were read for this start are used up");
 }
 
-/// A restore from there would end before the checkpoint of this stop.
+/// Otherwise a restore from the archive would end before this shutdown checkpoint.
 #[actix::test]
 async fn wal_that_the_archive_refuses_is_not_shipped() {
     let node = MadeUp::new("");
@@ -278,7 +281,8 @@ async fn wal_that_the_archive_refuses_is_not_shipped() {
     assert!(is_shipped("").await, "archiving is paused: a switchover waits for nothing");
 }
 
-/// A server that writes `stops` once it is told to stop, and ends when the file `over` is there.
+/// Starts a server that writes the file `stops` when it is signalled to stop, and exits once the
+/// file `over` exists.
 async fn slow_to_stop(server: &Server) -> Process {
     let stops = "trap 'echo > stops; until test -e over; do sleep 0.01; done; exit' INT";
     let script = format!("{stops}; echo > ready; while :; do sleep 0.01; done");
@@ -293,7 +297,8 @@ async fn has_written(server: &Server, name: &str) {
     }
 }
 
-/// Its last checkpoint may take minutes, in which balancers would go on sending clients.
+/// The shutdown checkpoint may take minutes, during which load balancers would keep routing clients
+/// to the server.
 #[actix::test]
 async fn a_server_is_shown_as_stopping_until_its_end() {
     let node = MadeUp::new("");
@@ -311,8 +316,8 @@ async fn a_server_is_shown_as_stopping_until_its_end() {
     assert_eq!(node.context.pg_state(), PgState::Stopped);
 }
 
-/// One that holds an address for the leader gives it up by the role. A standby leader has its own there, as in Patroni,
-/// also where another member leads by now.
+/// A callback that manages the leader's address releases it based on the role. As in Patroni, a
+/// standby leader is passed its own role, even if another member leads by now.
 #[actix::test]
 async fn scripts_are_told_whether_a_leader_was_stopped() {
     let (primary, replica) = (Role::Primary, Role::Replica);
@@ -333,7 +338,7 @@ async fn scripts_are_told_whether_a_leader_was_stopped() {
     }
 }
 
-/// A stop takes its time, and another node may hold the lease at its end. Promise P1.
+/// A shutdown takes time, and another node may hold the lease when it finishes (P1).
 #[actix::test]
 async fn nothing_starts_again_whose_guard_ended_during_the_stop() {
     let node = MadeUp::new("");
@@ -357,7 +362,7 @@ async fn nothing_starts_again_whose_guard_ended_during_the_stop() {
     assert!(refused.says("it is not started"), "{refused}");
 }
 
-/// Number of checkpoints that are asked of a server which takes so many ms for each.
+/// Returns the number of checkpoints requested from a server that takes `ms` milliseconds for each.
 async fn checkpoints_of(ms: u64) -> usize {
     let node = MadeUp::new("");
     node.install_programs();
@@ -374,19 +379,21 @@ async fn checkpoints_of(ms: u64) -> usize {
     asked.try_iter().count()
 }
 
-/// The leader would write for minutes while it stops, and no other member could.
+/// Otherwise the leader would spend minutes flushing during shutdown, while no other member could
+/// accept writes.
 #[actix::test]
 async fn a_checkpoint_is_written_before_it_is_told() {
     assert!(checkpoints_of(0).await > 0);
 }
 
-/// What clients have changed meanwhile would be written while they wait.
+/// Otherwise the changes made during the checkpoint would be flushed while clients are waiting.
 #[actix::test]
 async fn a_long_checkpoint_is_followed_by_another() {
     assert!(checkpoints_of(250).await > 1);
 }
 
-/// It would be waited for as a server that begins, and the start fail with its end.
+/// Otherwise the child would be awaited as a starting server, and the start would fail when it
+/// exits.
 #[actix::test]
 async fn a_child_that_outlives_its_postmaster_is_no_server() {
     let node = MadeUp::new("");
@@ -398,7 +405,8 @@ async fn a_child_that_outlives_its_postmaster_is_no_server() {
     assert!(refused.says("holds no cluster to start"), "{refused}");
 }
 
-/// A node that has begun the start of a standby from a flushed copy, which no PostgreSQL ends.
+/// Returns a node that has attempted to start a standby on flushed data. The start fails because no
+/// PostgreSQL is installed.
 async fn standby_begun() -> MadeUp {
     let node = MadeUp::new("");
     node.install_programs();
@@ -411,14 +419,15 @@ async fn standby_begun() -> MadeUp {
     node
 }
 
-/// What it writes from then on PostgreSQL has to flush itself after a crash, file by file.
+/// After a crash, PostgreSQL must fsync every file that it has written since.
 #[actix::test]
 async fn the_flush_of_a_copy_counts_for_one_start() {
     let node = standby_begun().await;
     assert!(!node.context.seen.borrow().local_copy.is_flushed);
 }
 
-/// They have caught up while it followed: after each restart a failover would cost consumers their place.
+/// The slots caught up while the standby was following. Otherwise a failover after any restart
+/// would lose the consumers' positions.
 #[actix::test]
 async fn a_standby_that_starts_again_keeps_its_logical_slots() {
     let node = standby_begun().await;
@@ -426,7 +435,7 @@ async fn a_standby_that_starts_again_keeps_its_logical_slots() {
     assert!(!note.exists(), "nothing has changed");
 }
 
-/// The settings that stood only in its store are gone.
+/// Settings that were stored only in the former manager's DCS are lost.
 #[actix::test]
 async fn data_of_another_manager_are_adopted_with_a_warning() {
     let node = standby_begun().await;
