@@ -1,4 +1,4 @@
-//! The real world: actix, tokio, sled, sockets, processes and the clock.
+//! The daemon's interface to the real system: actix, tokio, sled, sockets, processes and the clock.
 pub mod config;
 pub mod consensus;
 pub mod daemon;
