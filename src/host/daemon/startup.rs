@@ -31,21 +31,21 @@ use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::{LocalView, View};
 
-/// A node that is built and does not run yet.
+/// A node that has been built but is not running yet.
 pub struct Built {
-    /// Values that the flows and operations of the node share.
+    /// State shared by the node's flows and operations.
     pub context: Rc<NodeContext>,
-    /// Requests of the consensus to the node.
+    /// Requests from consensus to the node.
     pub words: mpsc::UnboundedReceiver<Word>,
-    /// Requests of the REST interface to the node.
+    /// Requests from the REST API to the node.
     pub requests: mpsc::Receiver<Request>,
 }
 
-/// Opens the stores, starts the consensus and listens for REST.
+/// Opens the stores, starts consensus and opens the REST listener.
 ///
 /// # Errors
-/// A directory, a store, an address or PostgreSQL's binaries cannot be used; the sentence names it
-/// and, where there is one, the key and the remedy.
+/// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
+/// The message names the object and, where applicable, the configuration key and the remedy.
 pub async fn build(config: Config) -> Result<Built, Problem> {
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
@@ -105,15 +105,15 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     Ok(Built { context, words, requests })
 }
 
-/// The node's part in consensus, as its own thread runs it.
+/// Handles to the node's consensus, which runs on a separate thread.
 struct Agreement {
-    /// The actor that takes inputs for it.
+    /// The actor that receives inputs for consensus.
     consensus: Addr<Consensus>,
-    /// Its latest state.
+    /// The latest published view.
     view: watch::Receiver<Arc<View>>,
-    /// Its requests to the node.
+    /// Requests from consensus to the node.
     words: mpsc::UnboundedReceiver<Word>,
-    /// The deadline of this node's lease, which the guard gets without a detour.
+    /// The deadline of this node's lease, which is passed directly to the guard.
     deadline: SharedDeadline,
 }
 
@@ -138,8 +138,8 @@ async fn start_consensus(
     Ok(Agreement { consensus, view, words, deadline })
 }
 
-/// Beside a log that is new, the journal is new as well: by the entries of an earlier one this node would take each
-/// leader for one that it has left.
+/// Opens the journal. If the Raft log is new, the journal is reset too, because the entries of an
+/// earlier journal would make this node treat every leader as a leader that it has already left.
 fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> {
     let path = state_dir.join("journal");
     let aside = if log_is_new { Journal::leave_behind(&path) } else { Ok(None) };
@@ -158,8 +158,9 @@ fn open_log(state_dir: &Path, config: &Config) -> Result<(SledLog, Loaded), Prob
     SledLog::open(&path).map_err(|error| unopened(&path, &error, config))
 }
 
-/// The reason for which the Raft log cannot be opened, with the way out. Only a damaged one may have to be moved
-/// aside: with it goes this node's vote, and on a majority of the nodes the cluster's state.
+/// Returns the error for a Raft log that cannot be opened, with a remedy. Only a corrupt log may
+/// need to be moved aside, because that loses this node's vote and, on a majority of the nodes, the
+/// cluster state.
 fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
     use io::ErrorKind::{
         InvalidData, PermissionDenied, ReadOnlyFilesystem, StorageFull, WouldBlock,
@@ -181,7 +182,7 @@ fn unopened(path: &Path, error: &io::Error, config: &Config) -> Problem {
 /// Converts the files that Surus 0.1.0 left on this node.
 async fn upgrade_files(server: &Server, loaded: &Loaded) {
     server.convert_legacy_files();
-    // An unreadable log is reported when the consensus starts.
+    // An unreadable Raft log is reported when consensus starts.
     let Ok(cluster) = restored(loaded).and_then(|log| last_state(&log)) else { return };
     let own = loaded.identity.as_ref().and_then(|identity| cluster.members.get(&identity.raft_id));
     if own.is_some_and(|member| member.is_legacy())
@@ -203,7 +204,8 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// Its new log has lower numbers: the node would follow no leader until it has as many entries.
+    /// The new Raft log has lower indexes, so the node would follow no leader until the log has as
+    /// many entries as the old one.
     #[test]
     fn a_node_without_its_log_does_not_go_on_with_its_journal() {
         let place = tempfile::tempdir().expect("a directory");
@@ -216,7 +218,7 @@ mod tests {
         assert_eq!([true, false, true, false].map(goes_on), [false, true, false, true]);
     }
 
-    /// As above, for a whole node.
+    /// The same check as above, for a complete node.
     #[actix::test]
     async fn a_node_is_built_with_a_journal_as_new_as_its_log() {
         let place = tempfile::tempdir().expect("a directory");
@@ -235,7 +237,7 @@ mod tests {
         assert_eq!(built.context.journal.borrow().last("node").expect("it reads"), None);
     }
 
-    /// A disk that does not answer, or a lack of descriptors, says nothing about the log.
+    /// An I/O error or a lack of file descriptors does not mean that the Raft log is corrupt.
     #[test]
     fn only_a_damaged_log_is_taken_for_lost() {
         let text = "scope: s\nname: n1\nraft: {data_dir: /absent, self_addr: '127.0.0.1:2380'}\n\
