@@ -1,21 +1,21 @@
-//! The two clocks: boot time for decisions, wall time for people.
+//! The two clocks: boot time for decisions, and wall-clock time for display.
 use jiff::Timestamp;
 use rustix::time::{ClockId, clock_gettime};
 
 use surus_pure::cluster::Millis;
 
-/// CLOCK_BOOTTIME in milliseconds: monotonic, and suspend counts.
+/// Returns CLOCK_BOOTTIME in milliseconds. It is monotonic and includes time spent in suspend.
 pub fn now() -> Millis {
     let time = clock_gettime(ClockId::Boottime);
     time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000
 }
 
-/// The wall clock as ISO 8601 in UTC with microseconds, for logs and history.
+/// Returns the wall-clock time as ISO 8601 in UTC with microseconds, for logs and history.
 pub fn wall() -> String {
     Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string()
 }
 
-/// Seconds since 1970, for Patroni's `dcs_last_seen`.
+/// Returns the Unix time in seconds, for Patroni's `dcs_last_seen`.
 pub fn epoch_s() -> u64 {
     Timestamp::now().as_second().max(0) as u64
 }
@@ -27,10 +27,10 @@ mod tests {
     use super::*;
 
     const ROLE: &str = "SURUS_TEST_CLOCK";
-    /// Time for which the host has slept, in s.
+    /// Simulated suspend time of the host, in seconds.
     const SLEPT: &str = "1000000";
 
-    /// Not a test by itself: a process on a host that has slept.
+    /// Helper process, not a test. Prints the time on a host that has been suspended.
     #[test]
     fn sleeper() {
         if std::env::var_os(ROLE).is_some() {
@@ -38,7 +38,8 @@ mod tests {
         }
     }
 
-    /// Else a leader that wakes up writes beside the one that was chosen meanwhile. Promise P1.
+    /// Otherwise a leader that resumes from suspend would accept writes concurrently with the
+    /// leader elected in the meantime (P1).
     /// Spec: HA-5.
     #[test]
     fn time_passes_while_the_host_sleeps() {

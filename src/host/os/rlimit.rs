@@ -1,13 +1,13 @@
-//! The limit of open files, and the part of it that is reserved (SEC-40).
+//! Manages the open file limit and the reserved part of it (SEC-40).
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Highest limit that is asked for.
+/// Highest limit that is requested.
 const LIMIT_MAX: u64 = 65_536;
-/// Descriptors reserved for the log, peers, programs and polls of PostgreSQL: a quarter of the
-/// limit, but at least these.
+/// Minimum number of descriptors reserved for the Raft log, peers, external commands and PostgreSQL
+/// polls. A quarter of the limit is reserved if that is more.
 const RESERVED_MIN: u64 = 256;
 
-/// Raises the soft limit towards the hard one; on a failure it stays as it is.
+/// Raises the soft limit toward the hard limit. On failure the limit is left unchanged.
 pub fn raise_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
@@ -19,14 +19,14 @@ pub fn raise_limit() {
     }
 }
 
-/// Number of connections that the REST interface may hold open, at most `wanted_max`.
+/// Returns the number of connections that the REST API may keep open, at most `wanted_max`.
 pub fn for_strangers(wanted_max: usize) -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX);
     share(limit, wanted_max)
 }
 
-/// Part of the limit that is not reserved; of a very low limit an eighth, so that the interface
-/// always answers.
+/// Returns the unreserved part of the limit. This is at least an eighth of a very low limit, so
+/// that the REST API always responds.
 fn share(limit: u64, wanted_max: usize) -> usize {
     let left = limit.saturating_sub(RESERVED_MIN.max(limit / 4)).max(limit / 8);
     wanted_max.min(usize::try_from(left).unwrap_or(wanted_max))
