@@ -1,19 +1,20 @@
-//! Log lines that others can cause as often as they like: each is due once a minute, and ten at most, so that
-//! they cannot fill the disk.
+//! Rate-limits log messages that other hosts can trigger at will, so that they cannot fill the
+//! disk. Each message is logged once per minute, and at most ten different messages are logged per
+//! minute.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Time after which the same line is due again.
+/// Time after which the same message may be logged again.
 pub const REPEAT_AFTER: Duration = Duration::from_secs(60);
-/// Limit of different lines within [`REPEAT_AFTER`].
+/// Maximum number of different messages within [`REPEAT_AFTER`].
 const LINES_MAX: usize = 10;
 
-/// The lines of the last minute.
+/// The messages logged in the last minute.
 #[derive(Default)]
 pub struct Complaints(BTreeMap<String, Instant>);
 
 impl Complaints {
-    /// True when this line is to be written now.
+    /// Returns true if `text` should be logged now.
     pub fn is_due(&mut self, text: &str, now: Instant) -> bool {
         self.0.retain(|_, at| now < *at + REPEAT_AFTER);
         let is_due = self.0.len() < LINES_MAX && !self.0.contains_key(text);
