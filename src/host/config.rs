@@ -1,4 +1,4 @@
-//! The configuration's files and environment.
+//! Loads the configuration from files and the environment.
 pub mod bin_dir;
 pub mod directories;
 mod host_check;
@@ -29,37 +29,40 @@ pub use host_check::check_settings;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use prerequisites::check_prerequisites;
 
-/// The variable that carries a whole configuration where there is no file.
+/// The environment variable that holds the complete configuration if there is no file.
 const WHOLE: &str = "PATRONI_CONFIGURATION";
-/// Longest password in a file of its own, in bytes.
+/// Maximum length of a password in a password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Reads a file, or a directory's `*.yml` and `*.yaml` in the order of their names, with this
-/// process's environment over it. All faults come at once.
+/// Reads a file, or the `*.yml` and `*.yaml` files of a directory in name order, and applies
+/// overrides from the environment. Returns all validation errors at once.
 pub fn load_file(path: &Path) -> Result<Config, Vec<Fault>> {
     let reading = examine(path);
     reading.config.ok_or(reading.faults)
 }
 
-/// As [`load_file`], for a client of the cluster: only what it needs, and that may be missing.
+/// Like [`load_file`], for a client of the cluster. Reads only the settings that a client needs,
+/// and they may be missing.
 pub fn load_for_client(path: &Path) -> Result<Config, Vec<Fault>> {
     let reading = examine_as(path, read_for_client);
     reading.config.ok_or(reading.faults)
 }
 
-/// As [`load_for_client`], by this process's environment alone; `None`: it says nothing.
+/// Like [`load_for_client`], but reads only the environment. Returns `None` if no configuration
+/// variable is set.
 pub fn load_environment() -> Option<Result<Config, Vec<Fault>>> {
     let says_something = environment().keys().any(|name| is_private_variable(name));
     says_something.then(load_without_file)
 }
 
-/// As [`load_environment`], also where that says nothing.
+/// Like [`load_environment`], but also returns a configuration if no variable is set.
 pub fn load_without_file() -> Result<Config, Vec<Fault>> {
     let reading = read_without_file(environment());
     reading.config.ok_or(reading.faults)
 }
 
-/// The whole configuration where one variable holds it, as the daemon reads it; else the other variables.
+/// Reads the complete configuration from a single variable if that is set, as the daemon does, and
+/// otherwise from the individual variables.
 fn read_without_file(env: BTreeMap<String, String>) -> Reading {
     let name = "environment";
     let (path, parts, env) = sources(Path::new(""), env.clone()).unwrap_or_else(|_| {
@@ -68,7 +71,7 @@ fn read_without_file(env: BTreeMap<String, String>) -> Reading {
     read_for_client(&path, &parts, &env)
 }
 
-/// As [`load_file`], with the warnings also when there are faults.
+/// Like [`load_file`], but returns the warnings even if there are validation errors.
 pub fn examine(path: &Path) -> Reading {
     examine_as(path, read_parts)
 }
@@ -87,8 +90,8 @@ fn examine_as(path: &Path, read: Reader) -> Reading {
     reading
 }
 
-/// Without `postgresql.pgpass` the password file lies in the home directory of the account that
-/// PostgreSQL runs as: it could not reach root's.
+/// Defaults `postgresql.pgpass` to the home directory of the OS user that runs PostgreSQL, because
+/// that user cannot access root's home directory.
 fn place_passfile(reading: &mut Reading, home: &Path) {
     let postgresql = reading.config.as_mut().and_then(|config| config.postgresql.as_mut());
     let Some(postgresql) = postgresql.filter(|it| it.pgpass == home.join("pgpass")) else { return };
@@ -97,26 +100,28 @@ fn place_passfile(reading: &mut Reading, home: &Path) {
     }
 }
 
-/// Lets relative paths begin at the directory of this process, as in Patroni. PostgreSQL works in another one, and by
-/// the directory of its state a daemon knows the programs that it has started.
+/// Resolves relative paths against this process's working directory, as Patroni does. PostgreSQL
+/// uses a different working directory, and a daemon identifies the processes that it started by the
+/// path of its state directory.
 fn complete_paths(config: &mut Config) {
     let passfile = config.postgresql.as_mut().map(|postgresql| &mut postgresql.pgpass);
     for path in passfile.into_iter().chain([&mut config.raft.data_dir]) {
-        // An empty one stays as it is: a client may have none.
+        // An empty path is left unchanged, because a client may not have one.
         if let Ok(complete) = std::path::absolute(&*path) {
             *path = complete;
         }
     }
 }
 
-/// The configuration at a path as one value, with this process's environment over it, secrets included; `None`: it
-/// cannot be read.
+/// Returns the configuration at `path` as a single value, including environment overrides and
+/// secrets, or `None` if it cannot be read.
 pub fn whole(path: &Path) -> Option<Value> {
     let (path, parts, env) = sources(path, environment()).ok()?;
     config::whole(&path, &parts, &env)
 }
 
-/// The name of a configuration for messages, its texts, and the variables that lie over them.
+/// A configuration's name for messages, its texts, and the environment variables that override
+/// them.
 type Sources = (PathBuf, Vec<(String, String)>, BTreeMap<String, String>);
 
 fn sources(path: &Path, env: BTreeMap<String, String>) -> Result<Sources, Fault> {
@@ -129,7 +134,8 @@ fn sources(path: &Path, env: BTreeMap<String, String>) -> Result<Sources, Fault>
     Ok((path, parts, env))
 }
 
-/// A name without a path is that of a credential that systemd gives the service; `None`: it gives none.
+/// Returns the path of a password file. A name without a slash refers to a systemd credential of
+/// the service; the result is `None` if systemd provides no credentials.
 fn password_path(file: &str) -> Option<PathBuf> {
     if file.contains('/') {
         return Some(PathBuf::from(file));
@@ -137,14 +143,14 @@ fn password_path(file: &str) -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(|dir| Path::new(&dir).join(file))
 }
 
-/// The beginning of a file: the path may be of a device that never ends.
+/// Reads only the start of the file, because the path may refer to an endless device.
 fn read_password(file: PathBuf) -> io::Result<String> {
     let mut text = String::new();
     File::open(file)?.take(PASSWORD_BYTES_MAX).read_to_string(&mut text)?;
     Ok(text)
 }
 
-/// The files that the configuration names for passwords.
+/// Returns the password files that the configuration refers to.
 fn password_files(path: &Path) -> Vec<PathBuf> {
     let named = named_password_files(&parts(path).unwrap_or_default());
     named.iter().filter_map(|file| password_path(file)).collect()
@@ -155,7 +161,7 @@ fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Faul
     match (parts(path), whole) {
         (Ok(parts), _) => Ok((path.to_owned(), parts, env)),
         (Err(error), Some(text)) if error.kind() == io::ErrorKind::NotFound => {
-            // As with Patroni, the other variables are then not read.
+            // As in Patroni, the other variables are then ignored.
             env.retain(|name, _| name == "HOME");
             let name = format!("environment variable {WHOLE}");
             Ok((PathBuf::from(&name), vec![(name, text)], env))
@@ -168,7 +174,8 @@ fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Faul
     }
 }
 
-/// The variables of the configuration, and HOME, which services may lack; invalid UTF-8 is replaced.
+/// Returns the configuration variables and HOME, which is looked up if a service lacks it. Invalid
+/// UTF-8 is replaced.
 fn environment() -> BTreeMap<String, String> {
     let all = std::env::vars_os();
     let text = all.map(|(k, v)| (k.to_string_lossy().into(), v.to_string_lossy().into_owned()));
@@ -182,7 +189,7 @@ fn environment() -> BTreeMap<String, String> {
     env
 }
 
-/// The configuration's files.
+/// Returns the configuration files at `path`.
 fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = vec![path.to_path_buf()];
     if path.is_dir() {
@@ -196,8 +203,8 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The files of the configuration at this path that other accounts can use, and the private keys that it names: a
-/// sentence each. `config`: what was read there, if that is sound.
+/// Returns a message for each configuration file at `path`, and each private key that it refers to,
+/// that other OS users can access. `config` is the parsed configuration, if it is valid.
 pub fn exposures(path: &Path, config: Option<&Config>) -> Vec<String> {
     let (files, passwords) = (files(path).unwrap_or_default(), password_files(path));
     let exposed = files.iter().filter_map(|file| exposure(file));
@@ -206,14 +213,14 @@ pub fn exposures(path: &Path, config: Option<&Config>) -> Vec<String> {
     exposed.chain(passwords).chain(keys.filter_map(|file| exposed_secret(file, "key"))).collect()
 }
 
-/// The files of private keys that no password protects.
+/// Returns the private key files that are not protected by a password.
 fn key_files(config: &Config) -> impl Iterator<Item = &PathBuf> {
     let rest = config.restapi.tls.iter().map(|tls| (&tls.keyfile, &tls.keyfile_password));
     let raft = config.raft.tls.iter().map(|tls| (&tls.keyfile, &tls.keyfile_password));
     rest.chain(raft).filter(|(_, password)| password.is_none()).map(|(file, _)| file)
 }
 
-/// Names and texts of the configuration's files.
+/// Returns the names and contents of the configuration files.
 fn parts(path: &Path) -> io::Result<Vec<(String, String)>> {
     let read = |file: PathBuf| {
         let text = std::fs::read(&file)?;
@@ -226,8 +233,8 @@ fn parts(path: &Path) -> io::Result<Vec<(String, String)>> {
 mod tests {
     use super::*;
 
-    /// PostgreSQL looked for its passwords in the data directory, and no replica had one. And of two daemons on a host
-    /// each ended the copies of the other.
+    /// Otherwise PostgreSQL would look for its passfile in the data directory and no replica would
+    /// have a password, and two daemons on one host would kill each other's base backups.
     #[test]
     fn relative_paths_begin_where_the_daemon_does() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -242,7 +249,7 @@ mod tests {
         assert_eq!(config.postgresql.expect("the section").pgpass, here.join("own/pgpass"));
     }
 
-    /// A later one wins where two have the same key.
+    /// If two files set the same key, the later file takes precedence.
     #[test]
     fn the_files_of_a_directory_are_read_in_the_order_of_their_names() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -254,7 +261,7 @@ mod tests {
         assert!(read.is_sorted() && read.len() == names.len(), "{read:?}");
     }
 
-    /// Containers have no file. As with Patroni, the other variables are then not read.
+    /// Containers have no configuration file. As in Patroni, the other variables are then ignored.
     #[test]
     fn a_variable_holds_the_whole_configuration_where_there_is_no_file() {
         let env = [(WHOLE, "scope: s"), ("PATRONI_SCOPE", "t"), ("HOME", "/h")];
@@ -264,7 +271,8 @@ mod tests {
         assert_eq!(left.into_keys().collect::<Vec<_>>(), ["HOME"]);
     }
 
-    /// `surus ctl` in a container did not find the cluster that the daemon beside it ran.
+    /// Otherwise `surus ctl` in a container would not find the cluster of the daemon in that
+    /// container.
     #[test]
     fn clients_read_the_variable_that_holds_the_whole_configuration() {
         let address = |env: &[(&str, &str)]| {

@@ -1,5 +1,5 @@
-//! Directories outside the data directory that PostgreSQL and its tools write to: created where
-//! they are missing, and reported at the start where that fails.
+//! Creates the directories outside the data directory that PostgreSQL and its tools write to, and
+//! reports failures at startup.
 use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -18,12 +18,12 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const PGPASS: &str = "postgresql.pgpass";
 const CONFIG_DIR: &str = "postgresql.config_dir";
 
-/// Creates missing directories; returns the dynamic configuration of the file's `bootstrap`
+/// Creates missing directories and returns the dynamic configuration from the file's `bootstrap`
 /// section.
 ///
 /// # Errors
-/// A directory cannot be created, or not be written by PostgreSQL's account; the sentence names its
-/// key.
+/// Returns an error if a directory cannot be created or is not writable by PostgreSQL's OS user.
+/// The message names the configuration key.
 pub async fn make(server: Option<&Server>, config: &Config) -> Result<Dynamic, Problem> {
     let first = Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs));
     if let Some((server, postgresql)) = server.zip(config.postgresql.as_ref()) {
@@ -45,7 +45,7 @@ async fn make_all(
         let made = blocking(move || Files::of(owner.as_ref()).make_dir(&place)).await?;
         let shown = dir.display();
         made.context(format_args!("{key}: {shown} cannot be made"))?;
-        // As root it is Surus that writes these files, and the others only read them.
+        // When Surus runs as root, it writes these files itself and PostgreSQL only reads them.
         let fits = match key {
             PGPASS | CONFIG_DIR if server.run_as.is_some() => server.may(&dir, "-x").await,
             _ => server.may_write(&dir).await,
@@ -60,11 +60,11 @@ async fn make_all(
     Ok(())
 }
 
-/// Refuses a data directory that holds `raft.data_dir`, or lies in a part of it, with all links followed: by its paths
-/// alone the file is in order.
+/// Rejects a data directory that contains `raft.data_dir` or is inside one of its components.
+/// Symlinks are resolved, because the configured paths alone have already passed validation.
 ///
 /// # Errors
-/// They overlap.
+/// Returns an error if the directories overlap.
 pub fn refuse_overlap(data_dir: &Path, state_dir: &Path) -> Result<(), Problem> {
     let real = |dir: &Path| real_path(dir).unwrap_or_else(|_| dir.to_owned());
     match overlap(&real(data_dir), &real(state_dir)) {
@@ -73,12 +73,12 @@ pub fn refuse_overlap(data_dir: &Path, state_dir: &Path) -> Result<(), Problem> 
     }
 }
 
-/// Creates the directory of the notes about PostgreSQL, owned by the daemon's account where other
-/// accounts cannot change the path to it. One that an older version gave to PostgreSQL's account is
-/// taken back, without links and directories in it.
+/// Creates the directory for Surus's state files about PostgreSQL. It is owned by the daemon's OS
+/// user if other users cannot change the path to it. A directory that an older version gave to
+/// PostgreSQL's OS user is reclaimed, and links and subdirectories in it are removed.
 ///
 /// # Errors
-/// It cannot be made, or holds what Surus did not put there.
+/// Returns an error if the directory cannot be created or contains foreign data.
 pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     let files = Files::of(account);
     if let Err(error) = files.at(dir, || std::fs::create_dir_all(dir)) {
@@ -104,9 +104,9 @@ pub fn make_own(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     std::fs::read_dir(dir)?.try_for_each(|entry| take_back(&entry?.path()))
 }
 
-/// Creates the directory for PostgreSQL's account, which may not write to `raft.data_dir` itself.
-/// Used where other accounts can change the path to `raft.data_dir`, so that root's rights are used
-/// on the opened parent only.
+/// Creates the directory for PostgreSQL's OS user, which may not write to `raft.data_dir` itself.
+/// This is used if other users can change the path to `raft.data_dir`, so root's privileges are
+/// applied only to the opened parent directory.
 fn make_for(dir: &Path, account: &Account) -> std::io::Result<()> {
     use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chownat, fstat, mkdirat, open};
     let refused = || std::io::Error::from(std::io::ErrorKind::PermissionDenied);
@@ -122,12 +122,12 @@ fn make_for(dir: &Path, account: &Account) -> std::io::Result<()> {
     Ok(chownat(&parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Refuses a directory in which one with content is not ours: it may be a cluster's, and root would remove it whole
-/// (promise P4).
+/// Rejects a directory that contains a non-empty foreign subdirectory. It may belong to a cluster,
+/// and root would remove it entirely (P4).
 fn refuse_others(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        // Settings are tried in one of ours.
+        // Surus uses the `settings` subdirectory to validate settings.
         let is_other = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
         if is_other && std::fs::read_dir(&path)?.next().is_some() {
             let what = "is none of Surus's files: move it away, or name another raft.data_dir";
@@ -149,8 +149,8 @@ fn take_back(path: &Path) -> std::io::Result<()> {
     lchown(path, Some(0), Some(0))
 }
 
-/// Directories by their configuration keys; those in the data directory are left out, which has its
-/// own rules.
+/// Returns the required directories with their configuration keys. Directories inside the data
+/// directory are excluded, because it is managed separately.
 fn wanted(config: &Postgresql, settings: &PostgresSettings) -> Vec<(&'static str, PathBuf)> {
     let outside = |dir: &PathBuf| dir.is_absolute() && !dir.starts_with(&config.data_dir);
     let parameter = |name: &str| settings.parameter(name).and_then(|v| v.as_str());
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// A node has any of them one day, and PostgreSQL does not start without its directories.
+    /// A node may eventually have any role, and PostgreSQL does not start without its directories.
     #[tokio::test]
     async fn the_directories_of_every_role_are_made() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -198,7 +198,8 @@ mod tests {
         assert_eq!(made, [true; 3]);
     }
 
-    /// `raft.data_dir` may be the directory above it, or a link lead there. Promise P4.
+    /// `raft.data_dir` may be the parent of a cluster's directory, or a symlink may lead there
+    /// (P4).
     #[test]
     fn a_cluster_in_the_place_of_our_own_directory_is_left_alone() {
         let account = Account::by_name("nobody").ok();
@@ -218,7 +219,8 @@ mod tests {
         }
     }
 
-    /// PostgreSQL's account may have put links there: root would give itself what they lead to.
+    /// PostgreSQL's OS user may have created links there, and root would take ownership of their
+    /// targets.
     #[test]
     fn what_was_given_away_is_taken_back_without_links() {
         let account = Account::by_name("nobody").ok();
