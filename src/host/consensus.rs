@@ -1,7 +1,8 @@
-//! Consensus and lease on a thread of their own: never behind a flow, SQL or a disk.
+//! Runs consensus and the lease on a dedicated thread, so that they are never blocked by a flow,
+//! SQL or a disk.
 //!
-//! Gives the inputs of peers, log and node to [`consensus::Consensus`] and carries out its outputs
-//! in order. Moves the guard's deadline by a plain store to shared memory.
+//! Passes inputs from peers, the Raft log and the node to [`consensus::Consensus`] and executes its
+//! outputs in order. The guard's deadline is updated with a plain store to shared memory.
 pub mod key_rotation;
 pub mod keyring;
 mod mailbox;
@@ -47,66 +48,68 @@ use surus_pure::problem::Problem;
 use surus_pure::view::View;
 use surus_pure::watchdog::{Step, step};
 
-/// Writes numbered above this are founding records, whose results are waited for.
+/// Writes with a number above this are founding records, whose completion is awaited synchronously.
 pub const KEEP_NUMBERS: u64 = 1 << 62;
 
-/// Number of a write of the node's keys; nothing waits for it meanwhile.
+/// The write number used for the node's keys. Nothing blocks on that write.
 pub const KEYS_WRITTEN: u64 = KEEP_NUMBERS;
 
-/// Interval in which the core gets the wall clock; that stands only in texts for operators.
+/// Interval at which the core is given the wall-clock time, which is used only in texts for
+/// operators.
 const WALL_EVERY_MS: Millis = 100;
 
-/// Longest time for which a daemon that has to end waits for the guard of an earlier one to be found.
+/// Maximum time that an exiting daemon waits for the guard of an earlier run to be found.
 const GUARD_MAX: Duration = Duration::from_secs(30);
-/// Pause between two looks whether it is.
+/// Interval between checks whether that guard has been found.
 const GUARD_PAUSE: Duration = Duration::from_millis(10);
 
-/// A request of the consensus to the node.
+/// A request from consensus to the node.
 pub enum Word {
-    /// Poll PostgreSQL now; the facts shall carry this round.
+    /// Poll PostgreSQL now and tag the facts with this round.
     AskFresh(u64),
 }
 
-/// The actor of this node's consensus.
+/// The actor that runs this node's consensus.
 pub struct Consensus {
-    /// The value that decides.
+    /// The pure state machine that makes the decisions.
     pub core: consensus::Consensus,
     /// Connections to the other nodes.
     pub peers: Peers,
     /// Thread that writes the Raft log.
     pub writer: LogWriter,
-    /// Results of the writes of founding records.
+    /// Results of founding record writes.
     pub kept: std::sync::mpsc::Receiver<std::io::Result<Duration>>,
-    /// Greeting of this node, as its peers have it.
+    /// The handshake message that this node has sent to its peers.
     pub hello: Hello,
-    /// Channel of the published view.
+    /// Channel that publishes the view.
     pub view: watch::Sender<Arc<View>>,
-    /// Deadline of the lease, shared with the node.
+    /// The lease deadline, shared with the node.
     pub deadline: SharedDeadline,
-    /// Channel of the requests to the node.
+    /// Channel for requests to the node.
     pub words: mpsc::UnboundedSender<Word>,
-    /// Callers that wait for an outcome, by ticket.
+    /// Callers that are waiting for an outcome, keyed by ticket.
     pub receipts: BTreeMap<u64, oneshot::Sender<Result<Outcome, Problem>>>,
-    /// Ticket that was given last. Each life of the daemon begins with another number: what the last one has proposed
-    /// may be committed only now, and would pass for the answer to a proposal of this one.
+    /// The most recently issued ticket. Each daemon run starts at a different number, because a
+    /// proposal of the previous run may be committed only now and would be mistaken for the result
+    /// of a proposal of this run.
     pub next_ticket: u64,
-    /// Number of founding records written since the start.
+    /// Number of founding records written since the daemon started.
     pub keeps: u64,
-    /// Keys of this node.
+    /// This node's keys.
     pub keyring: Keyring,
-    /// Raft ids of the connected peers, by each address at which they answer.
+    /// Raft IDs of the connected peers, keyed by each address at which they respond.
     pub connected: BTreeMap<String, u64>,
-    /// Figures of the log's writes.
+    /// Statistics of Raft log writes.
     pub disk: Disk,
-    /// Time (CLOCK_BOOTTIME, ms) from which the core gets the wall clock again.
+    /// Time (CLOCK_BOOTTIME, ms) at which the core is next given the wall-clock time.
     pub wall_due: Millis,
-    /// Log lines that peers caused lately.
+    /// Rate limiter for log messages that peers trigger.
     pub complaints: Complaints,
-    /// The way to members whose Raft port is cut off.
+    /// The REST fallback for members whose Raft port is unreachable.
     pub over_rest: OverRest,
 }
 
-/// Figures of the durable writes of the Raft log, for the view.
+/// Statistics of durable Raft log writes, for the view.
 #[derive(Default)]
 pub struct Disk {
     count: u64,
@@ -119,8 +122,9 @@ impl Actor for Consensus {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(4096);
-        // Applies the log before a peer is dialled: that proves itself by the keys there, and may say that this node
-        // was left behind, which has to know by then whether it leads.
+        // Apply the Raft log before connecting to any peer. A peer authenticates with the keys in
+        // the log and may report that this node was left behind, by which time this node must know
+        // whether it is the leader.
         self.tell(Input::Tick);
         let outputs = vec![Output::Targets(self.core.targets().to_vec())];
         self.carry_out(outputs);
@@ -134,7 +138,7 @@ impl Consensus {
         self.carry_out(outputs);
     }
 
-    /// The outputs that follow from an input; what they depend on is durable by now.
+    /// Returns the outputs for an input. Everything that they depend on is durable on return.
     fn outputs_of(&mut self, input: Input) -> Vec<Output> {
         let now = clock::now();
         if now >= self.wall_due {
@@ -185,14 +189,16 @@ impl Consensus {
         if changed {
             self.publish();
         }
-        // Not before: a client that has its answer may look for the change at once.
+        // Respond only after publishing, because a client may look for the change as soon as it has
+        // its response.
         for (ticket, outcome) in receipts {
             self.answer(ticket, outcome);
         }
     }
 
-    /// Where PostgreSQL has to end now: waits until the node, on its own thread, has found the guard of an earlier
-    /// daemon. One that was left in a pause has no deadline, and a recovered cluster has another leader.
+    /// If PostgreSQL must be fenced now, waits until the node's thread has found the guard of an
+    /// earlier daemon run. A guard that was left during a pause has no deadline, and a recovered
+    /// cluster has a different leader.
     fn await_guard(&self) {
         let begun = Instant::now();
         while lock(&self.deadline).awaits_guard(clock::now()) && begun.elapsed() < GUARD_MAX {
@@ -208,7 +214,8 @@ impl Consensus {
         }
     }
 
-    /// Two addresses may lead to one node, and either may stop to.
+    /// Sends a frame to a peer. Two addresses may lead to the same node, and either may stop doing
+    /// so.
     fn send(&self, addr: &str, frame: Frame) {
         let Ok(at) = addr.parse::<HostPort>() else { return };
         if let Some(id) = self.connected.get(addr).filter(|_| !self.peers.is_open(&at)) {
@@ -218,10 +225,11 @@ impl Consensus {
         }
     }
 
-    /// Makes the founding record durable before it returns; a few times in a node's life.
+    /// Writes the founding record durably before returning. This happens only a few times in a
+    /// node's lifetime.
     ///
     /// # Errors
-    /// The write failed, or the log's thread has ended.
+    /// Returns an error if the write fails or the Raft log writer thread has exited.
     fn keep(&mut self, founding_record: &FoundingRecord) -> Result<(), Problem> {
         self.keeps += 1;
         self.writer.submit(KEEP_NUMBERS + self.keeps, self.stored(founding_record));
@@ -247,7 +255,8 @@ impl Consensus {
         self.writer.submit(write.number, to_store(write));
     }
 
-    /// The lease has this deadline now, or is gone (`None`): the guard is bound to it, and an open watchdog fed.
+    /// Applies the lease's new deadline, or `None` if the lease is gone. Binds the guard to the
+    /// deadline and feeds an open watchdog.
     fn move_deadline(&mut self, epoch: u64, deadline: Option<Millis>) {
         let ttl_ms = self.core.counted_ms();
         let mut shared = lock(&self.deadline);
@@ -256,7 +265,8 @@ impl Consensus {
         let is_fed = step(deadline) == Step::Feed;
         let unfit = shared.watchdog.take_if(|watchdog| is_fed && !watchdog.follow_ttl(ttl_ms));
         unfit.into_iter().for_each(Watchdog::stand_down);
-        // One that was opened, closed or changed since the renewal left moves the deadline that follows from it.
+        // A watchdog that was opened, closed or changed since the renewal was sent shifts the
+        // resulting deadline.
         let reserve_ms = shared.watchdog.as_ref().map_or(0, Watchdog::reserve_ms);
         let own = self.core.reserve(reserve_ms);
         let deadline = deadline.map(|at| own.unwrap_or(at));
@@ -305,8 +315,8 @@ impl Consensus {
     }
 }
 
-/// The write as the store takes it: a snapshot that a leader sent replaces the whole log, one of our own
-/// only what it makes needless.
+/// Converts a write to the store's format. A snapshot from the leader replaces the entire log; a
+/// local snapshot replaces only the entries that it covers.
 fn to_store(write: group::LogWrite) -> LogWrite {
     let from_leader = write.number != 0 && write.snapshot.is_some();
     let compact_to = match (from_leader, write.compact_to) {

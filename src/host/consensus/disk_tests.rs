@@ -1,4 +1,4 @@
-//! What has to be on the disk before others hear of it.
+//! Tests that state is durable before other nodes learn of it.
 use std::io;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -12,7 +12,7 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
-/// A disk that takes its time, and whether it has written.
+/// A slow disk, with a flag that is set once it has written.
 struct Slow(Arc<AtomicBool>);
 
 impl LogStore for Slow {
@@ -23,24 +23,24 @@ impl LogStore for Slow {
     }
 }
 
-/// The greeting of a node that is in a cluster.
+/// Returns the handshake message of a node that belongs to a cluster.
 fn greeting() -> Hello {
     let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
     let state = serde_json::to_value(standing).expect("plain data");
     Hello { state, ..Hello::new("s", 2, "n2", "n2:1") }
 }
 
-/// A vote that is lost with the power after it was sent would be given twice. Promise P6.
+/// A vote that is sent and then lost in a power failure could be cast twice (P6).
 #[tokio::test]
 async fn what_a_step_promises_is_on_the_disk_when_it_ends() {
     let has_written = Arc::new(AtomicBool::new(false));
     let mut node = node_on(Slow(has_written.clone())).await;
     let (addr, hello) = ("n2:1".parse().expect("an address"), greeting());
-    node.peer_event(PeerEvent::Up { addr, hello }); // it keeps that there is a cluster
+    node.peer_event(PeerEvent::Up { addr, hello }); // the node records that a cluster exists
     assert!(has_written.load(SeqCst));
 }
 
-/// Any other may be a process that knows the password, and greets as a member.
+/// An unconfirmed peer may be any process that knows the password and poses as a member.
 #[tokio::test]
 async fn a_peer_that_dials_us_greets_once_it_is_confirmed() {
     let has_written = Arc::new(AtomicBool::new(false));
@@ -52,7 +52,7 @@ async fn a_peer_that_dials_us_greets_once_it_is_confirmed() {
     }
 }
 
-/// A disk that takes nothing.
+/// A disk that rejects all writes.
 struct Full;
 
 impl LogStore for Full {
@@ -61,7 +61,8 @@ impl LogStore for Full {
     }
 }
 
-/// After the next start it would be given to another founder.
+/// Otherwise, after a restart, the promise could be given to another node that is forming a
+/// cluster.
 #[tokio::test]
 async fn a_promise_that_the_disk_refuses_is_not_given() {
     let mut node = node_on(Full).await;
@@ -70,7 +71,8 @@ async fn a_promise_that_the_disk_refuses_is_not_given() {
 
 const ROLE: &str = "SURUS_TEST_PROMISE";
 
-/// Not a test by itself: the daemon of a node that is to keep that there is a cluster, on a disk that takes nothing.
+/// Helper process, not a test. Acts as a daemon that must record that a cluster exists, on a disk
+/// that rejects all writes.
 #[tokio::test]
 async fn daemon() {
     if std::env::var_os(ROLE).is_some() {
@@ -79,7 +81,7 @@ async fn daemon() {
     }
 }
 
-/// It would take the promise for written, and give it the next time. Promise P6.
+/// Otherwise the node would assume that the promise is durable and send it the next time (P6).
 #[test]
 fn a_node_whose_promise_cannot_be_written_ends() {
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
@@ -88,7 +90,7 @@ fn a_node_whose_promise_cannot_be_written_ends() {
     assert_eq!(daemon.status().expect("it runs").code(), Some(3));
 }
 
-/// The last one tells nothing of a stall an hour ago.
+/// The latest write time does not reveal a stall an hour ago.
 #[tokio::test]
 async fn the_slowest_write_is_remembered() {
     let mut node = node().await;
@@ -99,7 +101,7 @@ async fn the_slowest_write_is_remembered() {
     assert_eq!((count, last_us, max_us), (2, 2_000, 7_000));
 }
 
-/// Members from before a restored snapshot believe this node by nothing else.
+/// Members from before a snapshot restore trust this node only because of its voucher.
 #[tokio::test]
 async fn a_promise_leaves_the_identity_whole() {
     let mut node = node().await;
@@ -112,7 +114,8 @@ async fn a_promise_leaves_the_identity_whole() {
     assert_eq!(written, Some(Identity { raft_id: 1, cluster_id, cluster_epoch: 3, voucher }));
 }
 
-/// Only so many keys are proved: others that know this node by an older one would refuse it in the end.
+/// A node authenticates with only a limited number of keys, so peers that know it by an older key
+/// would eventually reject it.
 #[tokio::test]
 async fn a_key_is_changed_once_the_log_names_the_present_one() {
     let mut node = node().await;

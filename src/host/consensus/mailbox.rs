@@ -1,6 +1,6 @@
-//! Messages to the actor of the consensus, and its answer to each.
+//! Messages to the consensus actor, and their handlers.
 //!
-//! Most are an input of the core; the others change what stands beside it.
+//! Most messages are inputs for the core. The others update the actor's surrounding state.
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -15,7 +15,7 @@ use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
 use surus_pure::problem::Problem;
 
-/// A tick of the timer; answered with the time until the next one.
+/// A timer tick. The response is the time until the next tick.
 #[derive(Message)]
 #[rtype(result = "Duration")]
 pub struct Tick;
@@ -25,17 +25,18 @@ pub struct Tick;
 #[rtype(result = "()")]
 pub struct Tell(pub Input);
 
-/// An event on the connections to peers.
+/// An event on a peer connection.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PeerHeard(pub PeerEvent);
 
-/// Result of the write of this number, with its duration.
+/// The result and duration of the write with this number.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Written(pub u64, pub std::io::Result<Duration>);
 
-/// Puts a command into the log; answered when it is applied here, or with the reason for a failure.
+/// Proposes a command to the Raft log. The response is sent once the command is applied locally, or
+/// contains the reason for the failure.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Propose(pub Command, pub oneshot::Sender<Result<Outcome, Problem>>);
@@ -45,17 +46,19 @@ pub struct Propose(pub Command, pub oneshot::Sender<Result<Outcome, Problem>>);
 #[rtype(result = "()")]
 pub struct GiveUpVote(pub oneshot::Sender<Result<Outcome, Problem>>);
 
-/// A watchdog device was opened behind the guard: the deadline in force has to leave it time.
+/// Reports that a watchdog device was opened as a backstop for the guard. The current deadline must
+/// leave time for it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct WatchdogOpened;
 
-/// After a reload of the file: this node's description, and the rule for peers if it changed.
+/// Sent after a configuration reload: this node's member record, and the peer admission rule if it
+/// changed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetMember(pub surus_pure::cluster::state::Member, pub Option<Access>);
 
-/// After a reload of the file: the certificates between nodes.
+/// Sent after a configuration reload: the peer certificates.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetPki(pub Pki);
@@ -68,7 +71,7 @@ impl Handler<Tick> for Consensus {
     }
 }
 
-/// Sends ticks at the interval that the consensus asks for, until its actor ends.
+/// Sends ticks at the interval that consensus requests, until its actor stops.
 pub async fn keep_ticking(consensus: Recipient<Tick>, mut ticker: Ticker) {
     while consensus.connected() {
         let ticked = ticker.tick().await;

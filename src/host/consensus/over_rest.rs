@@ -1,7 +1,9 @@
-//! Promises over REST: a leader that no arbiter answers asks a member so where their Raft port is cut off (FS-27).
+//! Requests failsafe promises over REST. A leader that gets no response from any arbiter uses this
+//! for members whose Raft port is unreachable (FS-27).
 //!
-//! The answer counts as one that came over that port. So a member is asked by the certificate that it has told there
-//! before, or by one that an authority has signed: no other host can promise in its place.
+//! The response is treated as if it had arrived on the Raft port. The member is therefore verified
+//! by the certificate that it previously reported on that port, or by a CA-signed certificate, so
+//! that no other host can promise on its behalf.
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -21,38 +23,40 @@ use surus_pure::consensus::message::PeerMessage;
 use surus_pure::patroni::failsafe::{self, PromiseRequest};
 use surus_pure::problem::Problem;
 
-/// Limit for an answer.
+/// Timeout for a response.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// What the node's file says, read anew with each reload.
+/// The node's current configuration, which is replaced on each reload.
 pub type ConfigNow = Arc<RwLock<Arc<Config>>>;
 
-/// From now on members are asked over REST, too.
+/// Enables promise requests over REST.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct AskOverRest(pub ConfigNow);
 
-/// A leader asks over REST for a promise; answered with the time in ms that is promised.
+/// A leader's request for a promise, received over REST. The response is the promised duration in
+/// ms.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PromiseOverRest(pub PromiseRequest, pub oneshot::Sender<Result<Millis, Problem>>);
 
-/// The answer of a member that was asked over REST for this renewal.
+/// A member's response to a REST request for this renewal.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Answered(RaftId, Renewal, Result<Value, Problem>);
 
-/// The way over REST.
+/// State of the REST fallback.
 #[derive(Default)]
 pub struct OverRest {
-    /// The node's file, and the receiver of answers; `None`: no member is asked so.
+    /// The node's configuration and the recipient of responses; `None` while the fallback is
+    /// disabled.
     way: Option<(ConfigNow, Addr<Consensus>)>,
-    /// The members whose promise to the last request came over the Raft port.
+    /// The members whose promise for the last request arrived on the Raft port.
     heard: BTreeSet<RaftId>,
 }
 
 impl OverRest {
-    /// A message came over the Raft port.
+    /// Records a message that arrived on the Raft port.
     pub fn note(&mut self, from: RaftId, message: &PeerMessage) {
         if matches!(message, PeerMessage::Promised { .. }) {
             self.heard.insert(from);
@@ -61,8 +65,8 @@ impl OverRest {
 }
 
 impl Consensus {
-    /// This message leaves for the Raft port at `addr`. A request for a promise goes over REST as well, unless the last
-    /// one was answered there.
+    /// Called for each message sent to the Raft port at `addr`. A promise request is also sent over
+    /// REST, unless the previous request was answered on the Raft port.
     pub(super) fn ask_over_rest(&mut self, addr: &str, message: &PeerMessage) {
         let PeerMessage::Promise { epoch, serial, nonce, ttl_ms } = *message else { return };
         let Some(id) = self.member_at(addr).filter(|id| !self.over_rest.heard.remove(id)) else {
@@ -90,13 +94,13 @@ impl Consensus {
         self.connected.get(addr).copied().or(named)
     }
 
-    /// The address of a member's REST interface, and the fingerprint of the certificate there if it made that itself;
-    /// `None`: any host could answer in its place.
+    /// Returns a member's REST URL and, if its certificate is self-signed, the fingerprint. Returns
+    /// `None` if any host could respond on its behalf.
     fn door_of(&self, id: RaftId) -> Option<(String, Option<String>)> {
         let door = base(&self.core.cluster().members.get(&id)?.api_url);
         let pin = self.core.heard().get(&id).and_then(|heard| heard.facts.certificate.clone());
         match door.strip_prefix("http://") {
-            // It speaks TLS there, too.
+            // The member also accepts TLS on that port.
             Some(at) => Some((format!("https://{at}"), Some(pin?))),
             None => Some((door, pin)),
         }

@@ -1,6 +1,7 @@
-//! Events on the connections to peers, as inputs of the core.
+//! Converts events on peer connections into inputs for the core.
 //!
-//! A message counts by what its sender has proved: most only from a confirmed one (SEC-9).
+//! A message is accepted according to how its sender has authenticated. Most messages require a
+//! confirmed sender (SEC-9).
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -34,7 +35,8 @@ impl Consensus {
             PeerEvent::Refused { addr, reason, is_partner: true } => {
                 self.tell(Input::Refused { addr, reason });
             }
-            // The connections have told it, at a bounded rate: any program can cause it.
+            // The connection layer has already logged this with a rate limit, because any client
+            // can trigger it.
             PeerEvent::Refused { addr, reason, .. } => tracing::debug!(addr, %reason, "refused"),
             PeerEvent::TurnedAway { by, reason } => {
                 let message = PeerMessage::JoinRefused { reason: reason.into(), is_running: false };
@@ -53,8 +55,8 @@ impl Consensus {
         }
     }
 
-    /// Handles a frame. An unconfirmed sender may be any process that knows the password, or has a token: it may
-    /// ask to join or to found the cluster, and nothing else (SEC-9).
+    /// Handles a frame. An unconfirmed sender may be any process that knows the password or has a
+    /// token, so it may only request to join or to form the cluster (SEC-9).
     pub(super) fn frame(
         &mut self,
         (from, token): (u64, Option<NodeKey>),
@@ -94,7 +96,8 @@ fn parse<T>(parser: impl FnOnce() -> Result<T, Problem>) -> Result<T, Problem> {
     catch("a peer message", parser).unwrap_or_else(|| Err("its parser failed".into()))
 }
 
-/// The message as far as its sender has proved what it says; `None`: it does not count.
+/// Returns the message restricted to what its sender has authenticated, or `None` if it must be
+/// ignored.
 fn counted(
     message: PeerMessage,
     (from, token): (u64, Option<NodeKey>),
@@ -104,12 +107,14 @@ fn counted(
     counts.then(|| message.by_token(from, token))
 }
 
-/// `None`: no connection that we dialled stands to the sender. An address is of the node that answers
-/// there, not of each that greets with it.
+/// Builds the greeting for a handshake, or returns `None` if there is no outgoing connection to the
+/// sender. An address belongs to the node that responds at it, not to every node that claims it in
+/// a handshake.
 fn greeting(hello: &Hello, connected: &BTreeMap<String, u64>) -> Option<Greeting> {
     let of_sender = connected.iter().filter(|(_, id)| **id == hello.raft_id);
     let mut addrs: Vec<String> = of_sender.map(|(addr, _)| addr.clone()).collect();
-    // One that only our file has may lead elsewhere the next time.
+    // Prefer the advertised address, because an address found only in this node's configuration may
+    // lead elsewhere next time.
     addrs.sort_by_key(|addr| *addr != hello.raft_addr);
     let mut addrs = addrs.into_iter();
     Some(Greeting {
@@ -127,8 +132,8 @@ mod tests {
     use super::*;
     use surus_pure::cluster::state::Member;
 
-    /// A node's own file may name it by another address than the others' files, and any peer may
-    /// greet with a member's address.
+    /// A node's own configuration may use a different address for it than its peers' configurations
+    /// do, and any peer can claim a member's address in its handshake.
     /// Spec: SEC-9.
     #[test]
     fn a_peer_is_known_by_the_addresses_at_which_it_answers() {
@@ -144,7 +149,7 @@ mod tests {
         assert_eq!(addrs(7, "n2:1"), None);
     }
 
-    /// Else a node could join by a token that it has only heard of.
+    /// Otherwise a node could join with a token that it merely knows of but does not hold.
     #[test]
     fn a_token_is_what_the_connection_has_proved() {
         let key = |number: u8| Some(NodeKey([number; 32]));

@@ -1,4 +1,5 @@
-//! Effects of peers and callers on the consensus of a node. No process is at the other ends.
+//! Tests the effects of peers and callers on a node's consensus. No process runs at the other end
+//! of the connections.
 use std::io;
 use std::process::{Command, Stdio};
 
@@ -19,7 +20,7 @@ use surus_pure::consensus::io::Options;
 use surus_pure::consensus::message::PeerMessage;
 use surus_pure::consensus::raft::log::MemoryLog;
 
-/// A disk that keeps nothing.
+/// A disk that discards all writes.
 struct Nowhere;
 
 impl LogStore for Nowhere {
@@ -42,7 +43,7 @@ fn core(founding_record: FoundingRecord, log: Option<MemoryLog>) -> consensus::C
     })
 }
 
-/// The node 1, in no cluster yet.
+/// Returns node 1, which belongs to no cluster yet.
 pub(super) async fn node() -> Consensus {
     node_on(Nowhere).await
 }
@@ -74,7 +75,7 @@ pub(super) async fn node_on(disk: impl LogStore + 'static) -> Consensus {
     }
 }
 
-/// It may be any process that knows the password.
+/// An unconfirmed peer may be any process that knows the password.
 /// Spec: SEC-9.
 #[tokio::test]
 async fn an_unconfirmed_peer_is_heard_where_it_asks_to_join_alone() {
@@ -108,7 +109,7 @@ async fn a_node_is_gone_with_its_last_connection() {
     assert!(views.has_changed().expect("the node is there"), "the consensus is told, too");
 }
 
-/// It may belong to a cluster: a second one must not be founded beside that.
+/// The partner may belong to a cluster, and a second cluster must not be formed next to it.
 #[tokio::test]
 async fn a_partner_that_refuses_keeps_a_node_from_founding() {
     let mut node = node().await;
@@ -118,7 +119,7 @@ async fn a_partner_that_refuses_keeps_a_node_from_founding() {
     assert!(waits_for.contains("its scope is another"), "{waits_for}");
 }
 
-/// Only one that asks to join under the name of a running node has to end.
+/// Only a node that tries to join under the name of a running node must exit.
 #[tokio::test]
 async fn a_node_that_is_turned_away_tells_why_and_goes_on() {
     let mut node = node().await;
@@ -128,14 +129,15 @@ async fn a_node_that_is_turned_away_tells_why_and_goes_on() {
     assert!(waits_for.contains("its token was used already"), "{waits_for}");
 }
 
-/// The connections of this node, on a port of their own, and what they report.
+/// Returns a node's peer connections on a separate port, and their event channel.
 async fn connections(id: u64) -> (Peers, mpsc::Receiver<PeerEvent>) {
     let bind = HostPort { host: "127.0.0.1".into(), port: 0 };
     let hello = Hello::new("s", id, &format!("n{id}"), &format!("n{id}:1"));
     Peers::spawn(&bind, hello, Access::Loopback).await.expect("a port")
 }
 
-/// A name of its host may lead nowhere for a while: its votes and renewals have to arrive.
+/// A peer's host name may be unresolvable for a while, but its votes and renewals must still be
+/// delivered.
 #[tokio::test]
 async fn a_peer_is_reached_by_its_other_address() {
     let mut node = node().await;
@@ -150,8 +152,9 @@ async fn a_peer_is_reached_by_its_other_address() {
     tokio::time::timeout(Duration::from_secs(10), arrival).await.expect("it arrives");
 }
 
-/// Else the members take it for one that a recovery left behind, as soon as it has joined them; and until its next start
-/// it would go on beside a cluster that was recovered without it. Promise P1.
+/// Otherwise the members would treat the node as left behind by a recovery as soon as it has
+/// joined. Until its next start, it would also keep running next to a cluster that was recovered
+/// without it (P1).
 #[tokio::test]
 async fn a_node_greets_with_the_epoch_of_its_cluster() {
     let mut node = node().await;
@@ -161,8 +164,8 @@ async fn a_node_greets_with_the_epoch_of_its_cluster() {
     assert_eq!((&node.hello.cluster_id, node.hello.cluster_epoch), (&cluster_id, 1));
 }
 
-/// A node that has only the old password would be let in until the next start, and the others would look for this one
-/// at its old address.
+/// Otherwise a node with only the old password would be admitted until the next start, and peers
+/// would look for this node at its old address.
 #[tokio::test]
 async fn a_reloaded_rule_for_peers_counts_at_once() {
     let mut node = node().await;
@@ -199,7 +202,8 @@ async fn the_core_gets_the_time_and_the_node_its_deadline() {
     assert_eq!(lock(&node.deadline).deadline_of(5), Some(7));
 }
 
-/// The consensus of a leader with an open watchdog, and what it writes there. The device goes with the made-up node.
+/// Returns the consensus of a leader with an open watchdog, and the read end of the device. The
+/// device is deleted when the fake node is dropped.
 async fn leads_with_watchdog() -> (Consensus, MadeUp, std::fs::File) {
     let (mut node, leader) = (node().await, MadeUp::with_watchdog());
     let device = leader.read_watchdog();
@@ -209,7 +213,7 @@ async fn leads_with_watchdog() -> (Consensus, MadeUp, std::fs::File) {
     (node, leader, device)
 }
 
-/// Else it resets the machine of a healthy leader.
+/// Otherwise the watchdog would reset the host of a healthy leader.
 #[actix::test]
 async fn an_answered_renewal_feeds_the_watchdog() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
@@ -219,7 +223,7 @@ async fn an_answered_renewal_feeds_the_watchdog() {
     assert!(said.ends_with("\n1"), "{said}");
 }
 
-/// It would count on, and reset a healthy machine.
+/// Otherwise the watchdog would keep counting down and reset a healthy host.
 #[actix::test]
 async fn a_ttl_without_time_for_the_watchdog_closes_it() {
     let (mut node, _leader, device) = leads_with_watchdog().await;
@@ -230,7 +234,7 @@ async fn a_ttl_without_time_for_the_watchdog_closes_it() {
     assert!(said.ends_with('V'), "{said}");
 }
 
-/// Else the warning of the one before goes on after it was renewed.
+/// Otherwise the expiry warning for the old certificate would continue after its renewal.
 #[tokio::test]
 async fn another_certificate_is_published_at_once() {
     let mut node = node().await;
@@ -239,7 +243,7 @@ async fn another_certificate_is_published_at_once() {
     assert!(views.has_changed().expect("the node is there"));
 }
 
-/// The consensus of a node whose log has this state.
+/// Returns the consensus core of a node whose Raft log contains `state`.
 pub(super) fn core_of(state: &ClusterState) -> consensus::Consensus {
     let mut snapshot = Snapshot::default();
     let meta = snapshot.mut_metadata();
@@ -252,12 +256,12 @@ pub(super) fn core_of(state: &ClusterState) -> consensus::Consensus {
 }
 
 const ROLE: &str = "SURUS_TEST_CONSENSUS";
-/// The role of a leader that has not found its guard yet.
+/// The helper role of a leader that has not found its guard yet.
 const LEADS: &str = "left behind as a leader";
-/// Exit code of one that still waits for it after half a second.
+/// Exit code of a helper daemon that is still waiting for its guard after half a second.
 const STILL_THERE: i32 = 9;
 
-/// Not a test by itself: the daemon of a node that has to end.
+/// Helper process, not a test. Acts as a daemon that must exit.
 #[tokio::test]
 async fn daemon() {
     let Ok(role) = std::env::var(ROLE) else { return };
@@ -280,7 +284,7 @@ async fn daemon() {
     node.peer_event(PeerEvent::LeftBehind { addr, member: Some(2), reason });
 }
 
-/// The exit code of that daemon.
+/// Runs the helper daemon in `role` and returns its exit code.
 fn ended(role: &str) -> Option<i32> {
     let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
     daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, role);
@@ -288,20 +292,21 @@ fn ended(role: &str) -> Option<i32> {
     daemon.status().expect("it runs").code()
 }
 
-/// Two clusters would go on beside each other, each with a leader. Promise P1.
+/// Otherwise two clusters would run concurrently, each with a leader (P1).
 #[test]
 fn a_node_that_a_recovery_left_behind_ends() {
     assert_eq!(ended("left behind"), Some(HALTED));
 }
 
-/// Its daemon was started again in a pause, in which the guard has no deadline: PostgreSQL would write on without
-/// either, beside the leader of the cluster that was recovered. Promise P1.
+/// The daemon was restarted during a pause, in which the guard has no deadline. Without the daemon
+/// or a deadline, PostgreSQL would keep accepting writes concurrently with the leader of the
+/// recovered cluster (P1).
 #[test]
 fn a_leader_that_is_left_behind_finds_its_guard_before_it_ends() {
     assert_eq!(ended(LEADS), Some(STILL_THERE));
 }
 
-/// It would forget its votes and what it has acknowledged. Promise P6.
+/// Otherwise the node would forget its votes and the entries that it has acknowledged (P6).
 #[test]
 fn a_node_whose_log_cannot_be_written_ends() {
     assert_eq!(ended("without its log"), Some(3));

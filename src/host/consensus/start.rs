@@ -1,4 +1,4 @@
-//! Start of the consensus on a thread of its own, from the content of the log.
+//! Starts consensus on a dedicated thread from the contents of the Raft log.
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,30 +29,31 @@ use surus_pure::consensus::message::HeardOf;
 use surus_pure::problem::{Problem, ResultExt};
 use surus_pure::view::View;
 
-/// Results of durable writes, by the number of the write.
+/// Results of durable writes, tagged with the write number.
 type WriteResults = mpsc::UnboundedReceiver<(u64, io::Result<Duration>)>;
 
-/// The parts that the consensus is built from.
+/// The inputs from which consensus is built.
 pub struct Parts {
-    /// Raft id of this node, drawn once for each state directory.
+    /// Raft ID of this node, generated once per state directory.
     pub id: u64,
-    /// The configuration file, as read at the start.
+    /// The configuration file as read at startup.
     pub config: Arc<Config>,
-    /// The open store of the Raft log.
+    /// The open Raft log store.
     pub log: SledLog,
-    /// Content of `log` when it was opened.
+    /// Contents of `log` when it was opened.
     pub loaded: Loaded,
-    /// Channel of the published view.
+    /// Channel that publishes the view.
     pub view: watch::Sender<Arc<View>>,
-    /// Channel of the requests to the node.
+    /// Channel for requests to the node.
     pub words: mpsc::UnboundedSender<Word>,
-    /// Deadline of the lease, shared with the node.
+    /// The lease deadline, shared with the node.
     pub deadline: SharedDeadline,
 }
 
 #[cfg(test)]
 impl Parts {
-    /// Those of a node whose log lies in this directory; what it publishes has no reader.
+    /// Returns the parts of a test node with its Raft log in `dir`. Nothing reads what it
+    /// publishes.
     pub fn made_up(id: u64, config: Config, place: &std::path::Path) -> Parts {
         let (log, loaded) = SledLog::open(place).expect("it opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
@@ -61,11 +62,11 @@ impl Parts {
     }
 }
 
-/// Starts the consensus; returns when it listens for its peers.
+/// Starts consensus and returns once it is listening for peers.
 ///
 /// # Errors
-/// The log is inconsistent or cannot be written, an address cannot be listened on, or a thread or
-/// timer cannot be had.
+/// Returns an error if the Raft log is inconsistent or cannot be written, an address cannot be
+/// bound, or a thread or timer cannot be created.
 pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let arbiter = Arbiter::new();
     let (sender, receiver) = oneshot::channel();
@@ -123,8 +124,8 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     Ok(address)
 }
 
-/// The node's keys. Its Raft id and its key are written at the first start; a node of before keys
-/// gets one beside its id.
+/// Returns the node's keys. The Raft ID and the key are written at the first start. A node from a
+/// version without keys gets a key and keeps its ID.
 fn identify(parts: &mut Parts, record: &FoundingRecord) -> io::Result<Vec<PrivateKey>> {
     let Loaded { identity, keys, .. } = &parts.loaded;
     if identity.is_some() && !keys.is_empty() {
@@ -138,7 +139,8 @@ fn identify(parts: &mut Parts, record: &FoundingRecord) -> io::Result<Vec<Privat
     Ok(keys)
 }
 
-/// A node with a token is to join the cluster that issued it, and never founds another one.
+/// Records that a cluster exists if the node has a token. Such a node must join the cluster that
+/// issued the token and never forms a new one.
 fn aware_of_cluster(
     record: FoundingRecord,
     token: Option<&JoinToken>,
@@ -152,7 +154,7 @@ fn aware_of_cluster(
     FoundingRecord { heard_of: record.heard_of.or(issuer), ..record }
 }
 
-/// The first greeting for peers.
+/// Returns the initial handshake message for peers.
 fn hello(scope: &str, parts: &Parts, member: &Member, record: &FoundingRecord) -> Hello {
     let mut hello = Hello::new(scope, parts.id, &parts.config.name, &member.raft_addr);
     hello.cluster_id = record.cluster_id.clone();
@@ -165,7 +167,8 @@ fn hello(scope: &str, parts: &Parts, member: &Member, record: &FoundingRecord) -
     hello
 }
 
-/// What the value that decides begins with: the settings of the file, and the log as it was written last.
+/// Returns the initial options of the consensus core: the settings from the configuration file and
+/// the Raft log as last written.
 fn options(
     parts: &Parts,
     member: Member,
@@ -191,8 +194,8 @@ fn options(
     })
 }
 
-/// Starts the log's thread. Results for founding records come on a channel of their own, which is
-/// waited for.
+/// Starts the Raft log writer thread. Results for founding records arrive on a separate channel,
+/// which is awaited synchronously.
 fn writer(
     log: SledLog,
 ) -> Result<(LogWriter, WriteResults, std::sync::mpsc::Receiver<io::Result<Duration>>), Problem> {
@@ -209,7 +212,7 @@ fn writer(
     Ok((writer, written, kept))
 }
 
-/// Passes events of the peers and results of the log's thread on to the consensus.
+/// Forwards peer events and Raft log write results to consensus.
 fn feed(
     consensus: &Addr<Consensus>,
     mut events: mpsc::Receiver<PeerEvent>,

@@ -1,4 +1,4 @@
-//! The consensus of a node at its start.
+//! Tests a node's consensus at startup.
 use std::path::Path;
 use std::process::Command;
 use std::thread::{self, ThreadId};
@@ -12,7 +12,8 @@ use surus_pure::cluster::state::Member;
 use surus_pure::config::load;
 use surus_pure::consensus::message::Genesis;
 
-/// The first of two members, whose log lies in this directory, with more keys in its section `raft`.
+/// Returns the parts of the first of two members, with its Raft log in `dir`. `more` adds keys to
+/// the `raft` section.
 fn parts(place: &Path, more: &str) -> Parts {
     let member =
         |id: u64| (id, Member { raft_addr: format!("127.0.0.1:{id}"), ..Member::default() });
@@ -31,7 +32,7 @@ fn parts(place: &Path, more: &str) -> Parts {
     Parts::made_up(1, config, place)
 }
 
-/// Asks whether the connections were told of this member.
+/// Queries whether the connection layer knows this member.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct Knows(u64);
@@ -43,7 +44,7 @@ impl Handler<Knows> for Consensus {
     }
 }
 
-/// Asks for the ticket that was given last.
+/// Queries the most recently issued ticket.
 #[derive(Message)]
 #[rtype(result = "u64")]
 struct LastTicket;
@@ -55,7 +56,7 @@ impl Handler<LastTicket> for Consensus {
     }
 }
 
-/// Asks whether it runs on another thread than this one.
+/// Queries whether the actor runs on a different thread than the given one.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct RunsBeside(ThreadId);
@@ -67,7 +68,7 @@ impl Handler<RunsBeside> for Consensus {
     }
 }
 
-/// Whatever holds up the flows would cost the leader its lease.
+/// Otherwise anything that blocks the flows would cost the leader its lease.
 #[actix::test]
 async fn the_consensus_has_a_thread_of_its_own() {
     let place = tempfile::tempdir().expect("a directory");
@@ -75,7 +76,8 @@ async fn the_consensus_has_a_thread_of_its_own() {
     assert!(consensus.send(RunsBeside(thread::current().id())).await.expect("it runs"));
 }
 
-/// What was proposed in one life and is committed in the next was taken for the answer to another proposal.
+/// Otherwise a proposal from one daemon run that is committed in the next would be mistaken for the
+/// result of another proposal.
 #[actix::test]
 async fn each_life_has_tickets_of_its_own() {
     let mut last = Vec::new();
@@ -87,7 +89,8 @@ async fn each_life_has_tickets_of_its_own() {
     assert_ne!(last[0], last[1]);
 }
 
-/// They are told of changes alone: a member that has no password would not be let in.
+/// The connection layer is otherwise notified only of changes, so a member without a password would
+/// not be admitted.
 #[actix::test]
 async fn a_node_that_starts_again_knows_the_members() {
     let place = tempfile::tempdir().expect("a directory");
@@ -95,7 +98,7 @@ async fn a_node_that_starts_again_knows_the_members() {
     assert!(consensus.send(Knows(2)).await.expect("it runs"));
 }
 
-/// Asks up to which entry the log is applied.
+/// Queries the applied index.
 #[derive(Message)]
 #[rtype(result = "u64")]
 struct Applied;
@@ -111,8 +114,9 @@ fn bytes_of(written: &impl protobuf::Message) -> Vec<u8> {
     written.write_to_bytes().expect("it fits")
 }
 
-/// The first peer that it dialled proved nothing by a key that only an entry named. One that had been recovered ended
-/// the daemon of a paused leader by that, and PostgreSQL wrote on beside the next one. Promise P1.
+/// Otherwise the first peer could not authenticate with a key that appears only in a log entry. A
+/// recovered peer could then terminate the daemon of a paused leader, whose PostgreSQL would keep
+/// accepting writes concurrently with the next leader (P1).
 #[actix::test]
 async fn a_node_that_starts_again_applies_its_log_at_once() {
     let place = tempfile::tempdir().expect("a directory");
@@ -125,7 +129,8 @@ async fn a_node_that_starts_again_applies_its_log_at_once() {
     assert_eq!(consensus.send(Applied).await.expect("it runs"), 2);
 }
 
-/// The members know it by its key from then on, and the token may be gone.
+/// After the join, the members authenticate the node by its key, and the token may have been
+/// deleted.
 #[actix::test]
 async fn a_node_that_has_joined_starts_without_its_token() {
     let place = tempfile::tempdir().expect("a directory");
@@ -133,7 +138,8 @@ async fn a_node_that_has_joined_starts_without_its_token() {
     assert!(start::start(parts).await.is_ok());
 }
 
-/// Else it shows none, and asks for none, until its file is reloaded.
+/// Otherwise the node would neither present nor request a certificate until its configuration is
+/// reloaded.
 #[actix::test]
 async fn a_node_has_its_certificate_from_its_start_on() {
     let place = tempfile::tempdir().expect("a directory");

@@ -8,7 +8,7 @@ use super::peer_tests::node;
 use super::*;
 use crate::os::ticker::Ticker;
 
-/// A consensus that needs no second tick within the hour, and how many it has got.
+/// A fake consensus that requests its next tick in an hour and counts the ticks that it receives.
 struct Rests(Rc<Cell<u32>>);
 
 impl Actor for Rests {
@@ -23,8 +23,8 @@ impl Handler<Tick> for Rests {
     }
 }
 
-/// With the ttl that is in force it asks for more of them, or fewer: at the pace of a longer one elections take longer
-/// than a lease lasts.
+/// The tick rate depends on the effective ttl. At the rate for a longer ttl, an election would take
+/// longer than a lease lasts.
 #[actix::test]
 async fn ticks_come_at_the_pace_that_the_consensus_asks_for() {
     let ticks = Rc::new(Cell::new(0));
@@ -38,8 +38,8 @@ async fn ticks_come_at_the_pace_that_the_consensus_asks_for() {
     assert_eq!(ticks.get(), 1);
 }
 
-/// Entries behind our own snapshot may be acknowledged, and in no other log. Those beside a leader's
-/// are another history.
+/// Entries after a local snapshot may have been acknowledged and may exist in no other log. Entries
+/// that remain next to a leader's snapshot belong to a different history.
 #[test]
 fn only_a_snapshot_of_the_leader_replaces_the_log() {
     let compacts = |number, compact_to| {
@@ -53,7 +53,7 @@ fn only_a_snapshot_of_the_leader_replaces_the_log() {
     assert_eq!(to_store(plain).compact_to, None);
 }
 
-/// The view, and whether it had changed when this was woken.
+/// A waker that records whether the view had changed when it was woken.
 struct Look(watch::Receiver<Arc<View>>, AtomicBool);
 
 impl Wake for Look {
@@ -62,8 +62,9 @@ impl Wake for Look {
     }
 }
 
-/// A client that looks as soon as its change is done would be shown the state of before. `resume --leader-is-down` was
-/// refused then, as no pause seemed to wait for a leader.
+/// Otherwise a client that reads right after its change would see the previous state. `resume
+/// --leader-is-down` would then be rejected, because no pause would appear to be waiting for a
+/// leader.
 #[tokio::test]
 async fn an_outcome_is_told_once_the_view_shows_it() {
     let mut node = node().await;

@@ -13,7 +13,7 @@ const PROMISE: PeerMessage =
 const PROMISED: PeerMessage =
     PeerMessage::Promised { epoch: 4, serial: 1, nonce: [1, 2], ttl_ms: 3_000 };
 
-/// The nodes 1 and 2, whose REST interface is at `api_url`; `holder` leads.
+/// Returns a cluster of nodes 1 and 2 whose REST API is at `api_url` and whose leader is `holder`.
 fn cluster(holder: RaftId, api_url: &str) -> ClusterState {
     let member = |id: RaftId| Member {
         name: format!("n{id}"),
@@ -30,7 +30,7 @@ fn cluster(holder: RaftId, api_url: &str) -> ClusterState {
     }
 }
 
-/// It is kept over a restart. Promise P1.
+/// The promise is persisted across a restart (P1).
 /// Spec: FS-27.
 #[tokio::test]
 async fn a_promise_over_rest_is_one_by_the_raft_port() {
@@ -50,7 +50,8 @@ async fn a_promise_over_rest_is_one_by_the_raft_port() {
     assert!(node.core.heard().contains_key(&2), "slots follow its facts");
 }
 
-/// Its answer would count as the member's, and a second leader may be there. Promise P1.
+/// Otherwise another host's response would count as the member's, and there might be a second
+/// leader (P1).
 /// Spec: FS-27.
 #[tokio::test]
 async fn a_member_is_asked_by_a_certificate_alone() {
@@ -79,7 +80,7 @@ async fn who_does_not_answer_by_the_raft_port_is_asked_over_rest() {
     node.handle(AskOverRest(other.context.config.clone()), &mut Context::new());
     node.over_rest.note(2, &PROMISED);
     node.ask_over_rest("n2:1", &PROMISE);
-    // A request leaves from a thread of its own.
+    // The request is sent from a separate thread.
     tokio::time::sleep(Duration::from_secs(1)).await;
     listener.set_nonblocking(true).expect("an option");
     assert!(listener.accept().is_err(), "it has answered the last request");
@@ -104,7 +105,8 @@ async fn the_reason_for_a_missing_promise_is_told() {
     assert!(node.core.heard().contains_key(&2), "slots follow its facts");
 }
 
-/// By a slip in a file two members may have one address: the other one has promised nothing, and may lead. Promise P1.
+/// A configuration mistake can give two members the same address. The member that did not respond
+/// has promised nothing and may become leader (P1).
 #[test]
 fn a_promise_is_that_of_the_member_which_answers() {
     let answer = json!({"raft_id": 3, "ttl_ms": 3_000, "facts": null});

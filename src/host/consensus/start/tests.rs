@@ -7,14 +7,15 @@ use surus_pure::config::{Bootstrap, load};
 use surus_pure::consensus::message::FoundingStatus;
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 
-/// Those of a node whose log lies in this directory.
+/// Returns the parts of a node with its Raft log in `dir`.
 fn parts(place: &Path) -> Parts {
     let text = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
     let config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
     Parts::made_up(9, config, place)
 }
 
-/// Members from before a restored snapshot believe it by nothing else, also after its next start.
+/// Members from before a snapshot restore trust the node only because of its voucher, even after it
+/// restarts.
 #[test]
 fn a_node_greets_with_the_voucher_on_its_disk() {
     let place = tempfile::tempdir().expect("a directory");
@@ -28,7 +29,8 @@ fn a_node_greets_with_the_voucher_on_its_disk() {
     assert_eq!((told.voucher, told.cluster_epoch), (voucher, 3), "else it was left behind");
 }
 
-/// Else a node would talk to those of another cluster, and a founder's vote count as free. Promise P3.
+/// Otherwise a node would talk to the nodes of a different cluster, and a vote already cast for
+/// forming a cluster would appear available (P3).
 #[test]
 fn a_node_greets_from_its_start_on_with_what_it_has_promised() {
     let place = tempfile::tempdir().expect("a directory");
@@ -49,8 +51,9 @@ fn a_node_greets_from_its_start_on_with_what_it_has_promised() {
     assert_eq!(told(&member), (cluster_id, standing));
 }
 
-/// The first lease has its ttl: the dynamic configuration is in the log only after that. And a member that the file
-/// keeps without a vote may be far away, where a majority had better not need it.
+/// The first lease uses the file's ttl, because the dynamic configuration reaches the Raft log only
+/// later. A member that the file keeps as a non-voter may be far away, and a majority should not
+/// depend on it.
 #[test]
 fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
     let place = tempfile::tempdir().expect("a directory");
@@ -63,7 +66,8 @@ fn a_new_cluster_has_the_ttl_and_the_voters_of_its_file() {
     assert_eq!((options.ttl_ms, options.voters_max), (40_000, 3));
 }
 
-/// A promise at a founding would else be given as soon as some other write has ended.
+/// Otherwise a promise made while forming the cluster would be sent as soon as any other write has
+/// finished.
 #[tokio::test]
 async fn only_founding_records_are_waited_for() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -79,7 +83,7 @@ async fn only_founding_records_are_waited_for() {
     }
 }
 
-/// The cluster that has made its token may be away for a while.
+/// The cluster that issued the token may be temporarily unreachable.
 #[test]
 fn a_node_with_a_token_knows_that_there_is_a_cluster() {
     let issuer = "10.0.0.1:2380".parse().expect("an address");
@@ -89,7 +93,7 @@ fn a_node_with_a_token_knows_that_there_is_a_cluster() {
     assert_eq!(known.addr, "10.0.0.1:2380");
 }
 
-/// As a node of before keys; the log knows it by its id.
+/// This is a node from a version without keys. The Raft log identifies it by its ID.
 #[test]
 fn a_node_without_a_key_gets_one_and_keeps_its_id() {
     let place = tempfile::tempdir().expect("a directory");
