@@ -1,4 +1,4 @@
-//! The lease's deadline: the consensus moves it, and the node's guard is bound to it.
+//! The lease deadline. Consensus advances it, and the node's guard is bound to it.
 use std::sync::{Arc, Mutex};
 
 use crate::guard::GuardHandle;
@@ -6,42 +6,47 @@ use crate::guard::watchdog_device::Watchdog;
 use surus_pure::cluster::Millis;
 use surus_pure::watchdog::{Step, step};
 
-/// The deadline in force, with the guard and the watchdog that follow it.
+/// The current deadline, with the guard and the watchdog that enforce it.
 #[derive(Default)]
 pub struct Deadline {
-    /// Number of the lease that `deadline` belongs to; 0 before the first.
+    /// Epoch of the lease that `deadline` belongs to; 0 before the first lease.
     pub epoch: u64,
-    /// Time until which PostgreSQL may write (CLOCK_BOOTTIME, ms); `None`: it may not.
+    /// Time until which PostgreSQL may accept writes (CLOCK_BOOTTIME, ms); `None` if it may not.
     pub deadline: Option<Millis>,
-    /// Handle by which the consensus moves the guard's deadline; `None`: the guard is not armed.
+    /// Handle through which consensus updates the guard's deadline; `None` if the guard is not
+    /// armed.
     pub guard: Option<GuardHandle>,
-    /// True when this daemon knows every armed guard: the search for an earlier one's is complete.
+    /// True if this daemon knows every armed guard, because the search for a previous run's guard
+    /// is complete.
     pub knows_guard: bool,
-    /// The kernel's watchdog, fed with every answered renewal; `None`: none is open.
+    /// The kernel watchdog, fed on every acknowledged renewal; `None` if none is open.
     pub watchdog: Option<Watchdog>,
-    /// Reason for which it could not be opened the last time; `None`: it could, or nobody tried.
+    /// Why the last attempt to open the watchdog failed; `None` if it succeeded or there was no
+    /// attempt.
     pub watchdog_problem: Option<String>,
 }
 
 impl Deadline {
-    /// The deadline, if it belongs to this epoch.
+    /// Returns the deadline if it belongs to `epoch`.
     pub fn deadline_of(&self, epoch: u64) -> Option<Millis> {
         self.deadline.filter(|_| self.epoch == epoch)
     }
 
-    /// Moves the guard's deadline. True when no guard lets PostgreSQL write for longer: one that is armed for another
-    /// epoch keeps the deadline that it has, and so does one that is not found yet.
+    /// Updates the guard's deadline. Returns true if no guard allows PostgreSQL to write beyond it.
+    /// A guard that is armed for another epoch, or has not been found yet, keeps its previous
+    /// deadline.
     pub fn binds_guard(&self, epoch: u64, deadline: Millis) -> bool {
         let follows = self.guard.as_ref().is_none_or(|guard| guard.set_deadline(epoch, deadline));
         follows && self.knows_guard
     }
 
-    /// The deadline has passed, and one guard may not know: that of an earlier daemon, which is not found yet.
+    /// Returns true if the deadline has passed and the guard of a previous daemon run, which has
+    /// not been found yet, may be unaware of that.
     pub fn awaits_guard(&self, now: Millis) -> bool {
         !self.knows_guard && self.deadline.is_some_and(|at| at <= now)
     }
 
-    /// In a pause nothing may reset the machine.
+    /// Closes the watchdog during a pause, in which nothing may reset the host.
     pub fn close_watchdog_in_pause(&mut self) {
         if step(self.deadline) == Step::Close {
             self.watchdog.take().into_iter().for_each(Watchdog::stand_down);
@@ -49,10 +54,11 @@ impl Deadline {
     }
 }
 
-/// The deadline, shared by consensus and node; the node installs the handle of its guard here.
+/// The deadline shared by consensus and the node. The node installs its guard's handle here.
 pub type SharedDeadline = Arc<Mutex<Deadline>>;
 
-/// Locks the deadline. The consensus needs it at every renewal: never hold it over an await.
+/// Locks the deadline. Never hold the lock across an await, because consensus needs it for every
+/// renewal.
 pub fn lock(deadline: &SharedDeadline) -> std::sync::MutexGuard<'_, Deadline> {
     deadline.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
@@ -67,14 +73,14 @@ mod tests {
     use surus_pure::cluster::NEVER;
     use surus_pure::config;
 
-    /// The guard would be armed for one lease until the end of another.
+    /// Otherwise the guard would be armed for one lease with the deadline of another.
     #[test]
     fn a_deadline_is_that_of_its_own_epoch() {
         let shared = Deadline { epoch: 5, deadline: Some(7), ..Deadline::default() };
         assert_eq!((shared.deadline_of(5), shared.deadline_of(4)), (Some(7), None));
     }
 
-    /// The arbiter would count on a shorter ttl than PostgreSQL's guard. Promise P1.
+    /// Otherwise the arbiter would rely on a shorter ttl than the guard enforces (P1).
     #[test]
     fn only_a_guard_that_took_the_deadline_is_bound_to_it() {
         let is_bound = |guard: Option<GuardHandle>, knows_guard: bool| {
@@ -94,7 +100,8 @@ mod tests {
         assert!(!awaits(false, Some(8)) && !awaits(false, Some(NEVER)) && !awaits(false, None));
     }
 
-    /// One that only hung would end a healthy PostgreSQL by the old deadline when it goes on.
+    /// Otherwise a guard that was merely hung would fence a healthy PostgreSQL at the old deadline
+    /// when it resumes.
     #[test]
     fn a_known_guard_follows_while_an_earlier_one_is_looked_for() {
         let guard = Guard::unread(5, 7);
