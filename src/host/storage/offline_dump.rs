@@ -1,4 +1,4 @@
-//! The dump of a stopped node: read from its state directory, without changing it.
+//! Dumps a stopped node from its state directory without modifying it.
 use serde_json::{Value, json};
 
 use super::journal::Journal;
@@ -9,10 +9,10 @@ use surus_pure::config::{Config, redact};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Makes the dump of a stopped node from its state directory.
+/// Builds the dump of a stopped node from its state directory.
 ///
 /// # Errors
-/// One sentence: the directory that cannot be read, and the reason.
+/// Returns an error that names the unreadable directory and the reason.
 pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
     let dir = &config.raft.data_dir;
     let log_path = dir.join("log");
@@ -59,7 +59,7 @@ mod tests {
     use crate::storage::raft_log::Identity;
     use surus_pure::config::load;
 
-    /// They show what the daemon did last.
+    /// The last transitions show what the daemon did before it stopped.
     #[test]
     fn a_stopped_node_is_shown_with_its_last_transitions() {
         let place = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,8 @@
-//! The number of acknowledged commits: sixteen bytes beside the database.
+//! Stores the number of acknowledged commits in a 16-byte file next to the database.
 //!
-//! Written after a commit is durable and not synced itself, so after a power cut it may be behind,
-//! never ahead. A database that is behind its mark has lost something.
+//! The file is written after a commit is durable and is not synced itself, so after a power failure
+//! it may be behind the database but never ahead. A database that is behind this count has lost
+//! data.
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -12,15 +13,15 @@ use super::damaged;
 const MAGIC: [u8; 4] = *b"ack1";
 const SIZE: usize = 16;
 
-/// The open file and the number in it.
+/// The open file and the count that it contains.
 pub struct Mark {
     file: File,
     value: u64,
 }
 
 impl Mark {
-    /// Creates the file for a database that holds nothing yet; durable when this returns, with its
-    /// name.
+    /// Creates the file for an empty database. The file and its directory entry are durable on
+    /// return.
     pub fn create(path: &Path) -> io::Result<()> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -31,9 +32,9 @@ impl Mark {
         path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
     }
 
-    /// Opens the file that [`Mark::create`] made before the database; all zeros mean that no commit
-    /// was acknowledged. A missing or short one is damage: without it a database that lost its last
-    /// commits would be taken for complete.
+    /// Opens the file that [`Mark::create`] created before the database. All zeros mean that no
+    /// commit has been acknowledged. A missing or truncated file is corruption, because without it
+    /// a database that lost its last commits would appear complete.
     pub fn open(path: &Path) -> io::Result<Mark> {
         let missing = |e: io::Error| match e.kind() {
             io::ErrorKind::NotFound => damaged(
@@ -52,12 +53,13 @@ impl Mark {
         Ok(Mark { file, value })
     }
 
-    /// Number of commits that were acknowledged when the database was last open.
+    /// Returns the number of commits that had been acknowledged when the database was last open.
     pub fn value(&self) -> u64 {
         self.value
     }
 
-    /// Notes that `value` commits are acknowledged. A single small write, which is never torn.
+    /// Records that `value` commits are acknowledged. This is a single small write, which is never
+    /// torn.
     pub fn write(&mut self, value: u64) -> io::Result<()> {
         self.file.write_all_at(&render(value), 0)?;
         self.value = value;
@@ -102,7 +104,7 @@ mod tests {
         }
     }
 
-    /// Else the log of each member that is upgraded is damaged.
+    /// Otherwise the Raft log of every upgraded member would be reported as corrupt.
     /// Spec: CON-25.
     #[test]
     fn the_count_lies_on_the_disk_as_before() {

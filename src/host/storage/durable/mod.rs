@@ -1,14 +1,14 @@
-//! The one place that makes a write durable.
+//! The only module that makes database writes durable.
 //!
-//! sled's `flush` hands pages to the kernel without flushing the disk: a power cut loses
-//! acknowledged writes. So every commit is an atomic batch, then `flush`, then `fdatasync` of
-//! sled's file, and only then is it done. After the first failure nothing is written any more: a
-//! kernel that failed to write a page once may report success the next time without having written
-//! it.
+//! sled's `flush` passes pages to the kernel without flushing the disk, so a power failure would
+//! lose acknowledged writes. Every commit is therefore an atomic batch, followed by `flush` and
+//! `fdatasync` of sled's file, and is complete only after that. After the first failure nothing
+//! more is written, because a kernel that once failed to write a page may report success the next
+//! time without having written it.
 //!
-//! sled treats damage near its end as a write that never finished, and silently goes back in time.
-//! Therefore a small file beside it, `acknowledged`, counts the commits that were acknowledged: a
-//! database with fewer is reported as damaged.
+//! sled treats corruption near the end of its file as an unfinished write and silently reverts to
+//! an earlier state. A small file next to it, `acknowledged`, therefore counts the acknowledged
+//! commits. A database with fewer commits is reported as corrupt.
 mod commit_marker;
 pub mod record;
 mod waker;
@@ -28,24 +28,24 @@ use sled::{Batch, Config, Db, Mode, Tree};
 use self::commit_marker::Mark;
 use self::waker::Waker;
 
-/// Key of a tree's own count of commits.
+/// The key under which each tree stores its commit count.
 const COUNT: &[u8] = b"#";
-/// Name of sled's default tree, which always exists and holds nothing of ours.
+/// Name of sled's default tree, which always exists and holds no Surus data.
 const DEFAULT_TREE: &[u8] = b"__sled__default";
 
-/// Bytes of memory in which sled keeps pages.
+/// Size of sled's page cache in bytes.
 const CACHE_BYTES: u64 = 1_048_576;
-/// Time for an earlier handle of this process to release its files.
+/// Timeout for an earlier handle in this process to release its files.
 const CLOSING_MAX: Duration = Duration::from_secs(5);
 
-/// A sled database whose every commit is durable.
+/// A sled database in which every commit is durable.
 pub struct Database {
     path: PathBuf,
     waker: Waker,
     db: Db,
     file: File,
-    /// Kept open, so that a commit needs no new descriptor: connections may have taken them all
-    /// (SEC-40).
+    /// Kept open so that a commit needs no new file descriptor, because connections may have
+    /// exhausted them (SEC-40).
     blobs: Dir,
     mark: Mark,
     counts: BTreeMap<Vec<u8>, u64>,
@@ -54,26 +54,26 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens or creates. Kinds of errors: `WouldBlock`, another process has it open; `InvalidData`,
-    /// it is damaged; any other is the operating system's.
+    /// Opens or creates a database. The error kind is `WouldBlock` if another process has it open
+    /// and `InvalidData` if it is corrupt. Any other error comes from the operating system.
     pub fn open(path: &Path) -> io::Result<Database> {
         open(path).map_err(|e| {
             io::Error::new(e.kind(), format!("cannot open the database {}: {e}", path.display()))
         })
     }
 
-    /// A tree of this name, created if need be; durable with its first commit.
+    /// Opens or creates the tree `name`. A new tree becomes durable with its first commit.
     pub fn tree(&self, name: &str) -> io::Result<Tree> {
         self.db.open_tree(name).map_err(from_sled)
     }
 
-    /// The names of all trees that were ever written to.
+    /// Returns the names of all trees that have ever been written to.
     pub fn tree_names(&self) -> Vec<String> {
         own_trees(&self.db).map(|name| String::from_utf8_lossy(&name).into_owned()).collect()
     }
 
-    /// Writes a batch to one tree, all or nothing, and returns when it is on the disk, with the
-    /// time that took. An error is final: every later commit fails too.
+    /// Atomically writes a batch to one tree and returns the elapsed time once it is durable. An
+    /// error is permanent: every later commit fails too.
     pub fn commit(&mut self, tree: &Tree, batch: Batch) -> io::Result<Duration> {
         if let Some(why) = &self.failed {
             return Err(io::Error::other(why.clone()));
@@ -95,7 +95,7 @@ impl Database {
             tree.apply_batch(batch).map_err(from_sled)?;
             self.db.flush().map_err(from_sled)
         })?;
-        // sled's flush reaches the kernel alone.
+        // sled's flush only passes the data to the kernel.
         self.file.sync_data()?;
         sync_blobs(&mut self.blobs, &self.path.join("blobs"))?;
         self.mark.write(self.counts.values().sum())
@@ -116,8 +116,8 @@ fn open(path: &Path) -> io::Result<Database> {
     }
     remove_drafts(path)?;
     if !is_new {
-        // A killed process may have left in the kernel what no disk has yet: a vote that is found here, acted on and
-        // then lost with the power would be given twice.
+        // A killed process may have left data in the page cache that is not on disk yet. A vote
+        // that is read from there, acted on and then lost in a power failure could be cast twice.
         File::open(path.join("db"))?.sync_data()?;
     }
     let config = sled_config(path);
@@ -139,8 +139,8 @@ fn open(path: &Path) -> io::Result<Database> {
     Ok(Database { path, waker, db, file, blobs, mark, counts, failed: None, _lock: lock })
 }
 
-/// Removes the file that sled writes before its database, and takes for damage when a process ended
-/// in the middle of it.
+/// Removes the file that sled writes before its database. sled reports corruption if a process
+/// exited while writing that file.
 fn remove_unfinished(path: &Path) -> io::Result<()> {
     match fs::remove_file(path.join("conf")) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -148,8 +148,8 @@ fn remove_unfinished(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes snapshots that sled was writing when its process ended or the disk was full. It would read
-/// such a one in place of the last whole one, and take the database for damaged.
+/// Removes snapshots that sled was writing when its process exited or the disk became full. sled
+/// would read such a snapshot instead of the last complete one and report the database as corrupt.
 fn remove_drafts(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
@@ -165,8 +165,8 @@ fn sled_config(path: &Path) -> Config {
     config.mode(Mode::LowSpace).flush_every_ms(None)
 }
 
-/// Opens sled, waiting for its lock. We hold our own lock, so only an earlier `Db` of this process
-/// can still hold sled's: its threads release it some time after the drop.
+/// Opens sled, waiting for its lock. Surus's own lock is already held, so only an earlier `Db` in
+/// this process can still hold sled's lock; its threads release it some time after the drop.
 fn open_sled(config: &Config) -> io::Result<Db> {
     let began = Instant::now();
     loop {
@@ -182,7 +182,8 @@ fn open_sled(config: &Config) -> io::Result<Db> {
     }
 }
 
-/// Creates the directory, or closes the one that is there, to other accounts; durable with its name.
+/// Durably creates the directory with owner-only permissions, or restricts the permissions of an
+/// existing directory.
 fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         let is_closed = fs::metadata(path)?.permissions().mode() & 0o077 == 0;
@@ -200,8 +201,8 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Takes our own lock, as sled's failure to get its lock cannot be told from other errors. `WouldBlock`: another process
-/// has the database open.
+/// Takes Surus's own lock, because sled's lock failure cannot be distinguished from other errors.
+/// Returns `WouldBlock` if another process has the database open.
 pub fn lock(path: &Path) -> io::Result<File> {
     let options = File::options().create(true).truncate(false).write(true).to_owned();
     let lock = options.open(path.join("lock"))?;
@@ -214,8 +215,8 @@ pub fn lock(path: &Path) -> io::Result<File> {
     Ok(lock)
 }
 
-/// Syncs files that sled makes for large values, and never syncs itself. Our records are cut small
-/// enough to avoid them ([`record`]).
+/// Syncs the files that sled creates for large values and never syncs itself. Records are split
+/// into pieces small enough to avoid such files ([`record`]).
 fn sync_blobs(blobs: &mut Dir, path: &Path) -> io::Result<()> {
     let mut found = false;
     blobs.rewind();
@@ -249,13 +250,13 @@ fn counts(db: &Db) -> io::Result<BTreeMap<Vec<u8>, u64>> {
     Ok(counts)
 }
 
-/// Error for content that differs from what was written.
+/// Returns the error for content that differs from what was written.
 pub fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what.into())
 }
 
-/// Converts sled's errors: those of the operating system keep their kind, all others count as
-/// damage.
+/// Converts a sled error. Operating system errors keep their kind; all other errors are treated as
+/// corruption.
 pub fn from_sled(e: sled::Error) -> io::Error {
     match e {
         sled::Error::Io(e) if e.raw_os_error().is_some() => e,
@@ -263,15 +264,15 @@ pub fn from_sled(e: sled::Error) -> io::Error {
     }
 }
 
-/// The operating system's error in a copy of sled's, which has only its text: that is what a flush
-/// answers when another thread could not write.
+/// Recovers the operating system error from a cloned sled error, which contains only its text. A
+/// flush returns such a clone when another thread failed to write.
 fn copied(text: &str) -> Option<io::Error> {
     let (_, code) = text.split_once("Os { code: ")?;
     code.split(',').next()?.parse().ok().map(io::Error::from_raw_os_error)
 }
 
-/// Calls `read` with a copy of a stopped database's files, and removes the copy afterwards: opening
-/// with sled changes files, and a dump must not.
+/// Calls `read` with a copy of a stopped database's files, and removes the copy afterwards. Opening
+/// a database with sled modifies its files, which a dump must not do.
 pub fn with_copy<T>(path: &Path, read: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let mut rng = [0u8; 8];
     rustix::rand::getrandom(&mut rng[..], rustix::rand::GetRandomFlags::empty())?;

@@ -1,7 +1,7 @@
-//! Records: a key, a body, a checksum, cut into pieces that sled keeps in its own file.
+//! Stores records (key, body and checksum), split into pieces that sled keeps in its main file.
 //!
-//! sled moves a page of more than about 128 KiB into a file of its own, which it does not sync; a
-//! page holds some two dozen items, so pieces of 4,000 bytes stay well below.
+//! sled moves a page of more than about 128 KiB into a separate file, which it does not sync. A
+//! page holds about two dozen items, so pieces of 4,000 bytes stay well below that size.
 //!
 //! ```text
 //! key of a piece    key of the record, number of the piece (u32)
@@ -14,14 +14,15 @@ use sled::{Batch, IVec, Tree};
 
 use super::{damaged, from_sled};
 
-/// Bytes of the body in one piece.
+/// Maximum number of body bytes in one piece.
 const PIECE_BYTES: usize = 4_000;
 const HEAD_BYTES: usize = 8;
 
-/// A record as it was put: key and body.
+/// A record's key and body.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// Puts a record whose key has never had a longer body, or whose pieces this batch removes.
+/// Adds a record to the batch. The key must never have had a longer body, unless this batch removes
+/// the old pieces.
 pub fn put_fresh(batch: &mut Batch, key: &[u8], body: &[u8]) {
     let pieces = body.len().div_ceil(PIECE_BYTES).max(1);
     let total = u32::try_from(pieces).expect("a record is far smaller than 16 TB");
@@ -36,14 +37,14 @@ pub fn put_fresh(batch: &mut Batch, key: &[u8], body: &[u8]) {
     }
 }
 
-/// Puts a record in place of the present one under its key.
+/// Adds a record to the batch, replacing the current record with the same key.
 pub fn put(tree: &Tree, batch: &mut Batch, key: &[u8], body: &[u8]) -> io::Result<()> {
     remove(tree, batch, (Bound::Included(key), Bound::Included(key)))?;
     put_fresh(batch, key, body);
     Ok(())
 }
 
-/// Removes all records with keys in the range; all keys of one range must have one length.
+/// Removes all records with keys in the range. All keys in the range must have the same length.
 pub fn remove(
     tree: &Tree,
     batch: &mut Batch,
@@ -55,13 +56,14 @@ pub fn remove(
     Ok(())
 }
 
-/// The body under a key, checked.
+/// Returns the body stored under `key`, after verifying its checksums.
 pub fn get(tree: &Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let found = scan(tree, (Bound::Included(key), Bound::Included(key)))?;
     Ok(found.into_iter().next().map(|(_, body)| body))
 }
 
-/// All records with keys in the range, in order, checked; one length of keys, as in [`remove`].
+/// Returns all records with keys in the range, in order and verified. As for [`remove`], all keys
+/// must have the same length.
 pub fn scan(tree: &Tree, range: (Bound<&[u8]>, Bound<&[u8]>)) -> io::Result<Vec<Record>> {
     let mut records: Vec<Record> = Vec::new();
     let mut missing = 0u32;
@@ -173,7 +175,7 @@ mod tests {
             },
             |tree, key| drop(tree.remove(key)),
             |tree, key| drop(tree.insert(key, b"no")),
-            // A good piece in the place of another record's.
+            // Replace the piece with a valid piece of another record.
             |tree, key| {
                 let other = piece_key(if key[0] == b'a' { b"b" } else { b"a" }, 1);
                 let value = tree.get(other).expect("reads").expect("is there");

@@ -9,7 +9,7 @@ fn only_errors_of_the_system_keep_their_kind() {
     assert_eq!(kind(io::Error::other("a page is torn")), ErrorKind::InvalidData);
 }
 
-/// Else a journal on a full disk is moved aside as damaged.
+/// Otherwise a journal on a full disk would be moved aside as corrupt.
 #[test]
 fn a_copy_of_an_error_of_the_system_is_one() {
     let error = sled::Error::Io(io::Error::from_raw_os_error(libc::ENOSPC));
@@ -18,7 +18,7 @@ fn a_copy_of_an_error_of_the_system_is_one() {
     assert_eq!(copy.kind(), ErrorKind::StorageFull);
 }
 
-/// A commit whose large value is lost would count as durable.
+/// Otherwise a commit whose large value is lost would be considered durable.
 #[test]
 fn files_of_large_values_are_synced() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -33,8 +33,8 @@ fn files_of_large_values_are_synced() {
     sync_blobs(&mut blobs, dir.path()).expect_err("it cannot be opened");
 }
 
-/// sled reads the newest snapshot, whole or not: a disk that was full at one start made the next one
-/// find a damaged database.
+/// sled reads the newest snapshot even if it is incomplete, so a full disk at one start would make
+/// the next start find a corrupt database.
 #[test]
 fn a_snapshot_that_was_only_begun_is_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -52,7 +52,8 @@ fn a_snapshot_that_was_only_begun_is_not_read() {
     assert!(!draft.exists());
 }
 
-/// `log.dir` may be the same one, and is made first: every account could read the node's keys.
+/// `log.dir` may be the same directory and is created first. Every OS user could then read the
+/// node's keys.
 #[test]
 fn a_directory_that_is_there_is_closed_to_others() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -61,7 +62,7 @@ fn a_directory_that_is_there_is_closed_to_others() {
     assert_eq!(fs::metadata(dir.path()).expect("it is there").mode() & 0o777, 0o700);
 }
 
-/// The files have the node's keys, and the secrets of the configuration.
+/// The files contain the node's keys and the configuration's secrets.
 #[test]
 fn a_copy_for_reading_is_gone_afterwards() {
     let place = tempfile::tempdir().expect("a directory");
@@ -78,7 +79,7 @@ fn a_copy_for_reading_is_gone_afterwards() {
     }
 }
 
-/// With the node's keys another account could act as this member.
+/// With the node's keys, another OS user could impersonate this member.
 #[test]
 fn a_database_is_closed_to_other_accounts() {
     let dir = tempfile::tempdir().expect("a directory");
