@@ -1,10 +1,10 @@
-//! The end of a node's part in a cluster: its state is moved aside, with a date. PostgreSQL and its data are not
-//! touched, also where they lie in the state directory.
+//! Moves a node's state into a dated directory when the node leaves its cluster. PostgreSQL and its
+//! data are not touched, even if they are inside the state directory.
 //!
-//! What lies in the state directory goes into a directory in it, as the state directory may be a mount point, and the
-//! daemon's account may have no rights above it. The Raft log goes last, and its lock is held until then: a daemon
-//! that starts meanwhile ends, and one that starts later finds nothing. A run that was interrupted is gone on with in
-//! its directory.
+//! The contents are moved into a subdirectory, because the state directory may be a mount point and
+//! the daemon's OS user may have no permissions on its parent. The Raft log is moved last, and its
+//! lock is held until then. A daemon that starts in the meantime exits, and a daemon that starts
+//! later finds no state. An interrupted run is resumed in the same subdirectory.
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
@@ -21,14 +21,14 @@ use crate::postgres::datadir::external_dirs::outside;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Beginning of the names of directories that hold an earlier state.
+/// Name prefix of the directories that hold an earlier state.
 const ASIDE: &str = "removed-";
 const LOG: &str = "log";
 
-/// True where a cluster's state lies in this directory.
+/// Returns true if this directory contains a cluster's state.
 ///
 /// # Errors
-/// It cannot be looked at.
+/// Returns an error if the directory cannot be examined.
 pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
     let log = state_dir.join(LOG);
     match std::fs::symlink_metadata(&log) {
@@ -38,11 +38,11 @@ pub fn is_there(state_dir: &Path) -> Result<bool, Problem> {
     }
 }
 
-/// Moves a stopped node's state aside; the path where it lies then. `data_dir`, that of PostgreSQL, stays where it is,
-/// with its WAL and tablespaces.
+/// Moves a stopped node's state aside and returns its new path. PostgreSQL's `data_dir`, WAL and
+/// tablespaces stay in place.
 ///
 /// # Errors
-/// One sentence: a daemon uses it, there is none, or it cannot be moved.
+/// Returns an error if a daemon is using the state, there is no state, or it cannot be moved.
 pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, Problem> {
     let log = state_dir.join(LOG);
     if !is_there(state_dir)? {
@@ -61,14 +61,15 @@ pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, 
     Ok(state_dir.join(aside))
 }
 
-/// The directories of PostgreSQL's data: its WAL and tablespaces may lie elsewhere.
+/// Returns all directories with PostgreSQL data, including WAL and tablespaces outside the data
+/// directory.
 fn places_of(data_dir: &Path) -> Result<Vec<PathBuf>, Problem> {
     let elsewhere = outside(Files::of(None), data_dir, None)?.into_iter().map(|one| one.target);
     Ok(elsewhere.chain([data_dir.to_owned()]).collect())
 }
 
-/// Works on opened directories: as root, no link that another account puts there is followed. Returns the name of the
-/// directory where the state lies then.
+/// Moves the state into a subdirectory and returns that subdirectory's name. Works on directory
+/// descriptors, so that root never follows a symlink that another OS user has created.
 fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<String> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let home = File::open(state_dir)?;
@@ -100,8 +101,8 @@ fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<Strin
     Ok(name)
 }
 
-/// Gives a directory that root has made in `home` to the owner of `home`: a daemon stays root while anything there is
-/// root's.
+/// Gives a directory that root created in `home` to the owner of `home`. A daemon does not drop
+/// root privileges while anything there is owned by root.
 fn give_to_owner(made: &File, home: &File) -> io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -110,8 +111,10 @@ fn give_to_owner(made: &File, home: &File) -> io::Result<()> {
     fchown(made, Some(owner.uid()), Some(owner.gid()))
 }
 
-/// True where PostgreSQL's data lie at this path or below it, links followed: the next daemon would find none there, and
-/// create another cluster. Also for what has their name, and an end: the mark of a copy that is not done stays with it.
+/// Returns true if PostgreSQL data is stored at or below this path, following symlinks. If it were
+/// moved, the next daemon would find no data and create another cluster. Also returns true for a
+/// data directory's name plus a suffix, so that the marker file of an incomplete base backup stays
+/// next to it.
 fn is_of_data(path: &Path, data: &[PathBuf]) -> bool {
     let real = |path: &Path| real_path(path).unwrap_or_else(|_| path.to_owned());
     let named = |path: &Path| {
@@ -124,14 +127,16 @@ fn is_of_data(path: &Path, data: &[PathBuf]) -> bool {
     })
 }
 
-/// True for the directory of a run that was interrupted: the log, which goes last, is not there. Where a daemon has
-/// written anew what lies there, nothing is added, as nothing may be replaced.
+/// Returns true if `aside` belongs to an interrupted run that can be resumed: it does not yet
+/// contain the Raft log, which is moved last. Returns false if a daemon has since recreated any of
+/// its entries, because nothing may be overwritten.
 fn is_begun(aside: &File, state: &[CString]) -> bool {
     let mut names = state.iter().map(|name| name.as_bytes()).chain([LOG.as_bytes()]);
     names.all(|name| matches!(statat(aside, name, AtFlags::SYMLINK_NOFOLLOW), Err(Errno::NOENT)))
 }
 
-/// Makes a directory of this name, or with a number after it: an earlier run may have ended within the same second.
+/// Creates a directory with this name, adding a number if necessary, because an earlier run may
+/// have finished within the same second.
 fn make_new(home: &File, name: &str) -> io::Result<String> {
     let (mut free, mut number) = (name.to_owned(), 1);
     loop {
@@ -172,7 +177,8 @@ mod tests {
         assert_eq!(left.len(), 1, "an empty place for the next cluster: {left:?}");
     }
 
-    /// After `sudo surus rejoin` the next daemon that root started stayed root (SEC-30).
+    /// Otherwise, after `sudo surus rejoin`, the next daemon started by root would not drop its
+    /// privileges (SEC-30).
     #[test]
     fn what_root_moves_aside_belongs_to_the_daemons_account() {
         if !rustix::process::geteuid().is_root() {
@@ -185,7 +191,7 @@ mod tests {
         assert_eq!(std::fs::metadata(aside).expect("it is there").uid(), 65_534);
     }
 
-    /// The next daemon would find none, and create another cluster. Promise P4.
+    /// Otherwise the next daemon would find no data and create another cluster. Promise P4.
     #[test]
     fn data_in_the_state_directory_stay_where_they_are() {
         for data in ["15/main", "link"] {
@@ -206,7 +212,7 @@ mod tests {
         }
     }
 
-    /// The next copy would fill the disk of the state.
+    /// Otherwise the next base backup would fill the disk of the state directory.
     #[test]
     fn a_link_to_the_disk_of_data_that_are_gone_stays() {
         let home = tempfile::tempdir().expect("a directory");
@@ -219,7 +225,8 @@ mod tests {
         assert!(!is_of_data(&link, &[home.path().join("main")]));
     }
 
-    /// One state in two directories cannot be taken back by moving one.
+    /// A state that is split across two directories could not be restored by moving one directory
+    /// back.
     #[test]
     fn a_run_that_was_interrupted_is_gone_on_with() {
         let home = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,8 @@
-//! The journal of the machines: every transition, durable before its effects.
+//! The journal of the state machines. Every transition is made durable here before its effects run.
 //!
-//! One tree per machine, keyed by the order of arrival; a record is a fact and carries its own
-//! sequence number. A database of its own: a damaged one is moved aside, and the machines are
-//! rebuilt from Raft's state and from what PostgreSQL shows.
+//! Each machine has one tree, keyed by arrival order. A record is immutable and carries the
+//! machine's sequence number. The journal is a separate database, so a damaged one can be moved
+//! aside; the machines are then rebuilt from the Raft state and the observed state of PostgreSQL.
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Bound::{Excluded, Included};
@@ -14,13 +14,13 @@ use sled::{Batch, Tree};
 
 use super::durable::{Database, damaged, from_sled, record, with_copy};
 
-/// Number of records that are kept of each machine.
+/// Number of records retained per machine.
 pub const RECORDS_MAX: u64 = 200;
 
 const BEGIN: &[u8] = b"r\0\0\0\0\0\0\0\0";
 const END: &[u8] = b"r\xff\xff\xff\xff\xff\xff\xff\xff";
 
-/// A machine's sequence number and the record as it was given.
+/// A machine's sequence number and the record as it was appended.
 pub type JournalRecord = (u64, Value);
 
 /// An open journal.
@@ -36,7 +36,8 @@ struct Machine {
 }
 
 impl Journal {
-    /// Opens or creates the journal, and checks every record. `InvalidData`: it is damaged.
+    /// Opens or creates the journal and validates every record. Returns `InvalidData` if the
+    /// journal is damaged.
     pub fn open(path: &Path) -> io::Result<Journal> {
         let database = Database::open(path)?;
         let mut journal = Journal { database, machines: BTreeMap::new() };
@@ -49,8 +50,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal; a damaged one is moved aside and a new one begun, which the sentence
-    /// reports.
+    /// Opens the journal. A damaged journal is moved aside and replaced with an empty one, and a
+    /// message that reports this is returned as well.
     pub fn open_or_begin_anew(path: &Path) -> io::Result<(Journal, Option<String>)> {
         match Journal::open(path) {
             Ok(journal) => Ok((journal, None)),
@@ -63,11 +64,11 @@ impl Journal {
         }
     }
 
-    /// Moves a journal aside that was written beside an earlier log: its flows know the entries of that one by
-    /// their numbers. Returns its new place; `None`: there is none, or nothing was written.
+    /// Moves aside a journal that belongs to an earlier Raft log, because its flows refer to that
+    /// log's entries by index. Returns the new path, or `None` if the journal is missing or empty.
     ///
     /// # Errors
-    /// It cannot be moved.
+    /// Returns an error if the journal cannot be moved.
     pub fn leave_behind(path: &Path) -> io::Result<Option<PathBuf>> {
         let is_used = || !Journal::read_stopped(path).is_ok_and(|records| records.is_empty());
         if path.try_exists()? && is_used() {
@@ -76,7 +77,7 @@ impl Journal {
         Ok(None)
     }
 
-    /// Adds a record; it is on the disk when this returns. An error is final: fence.
+    /// Appends a record and returns once it is on disk. An error is fatal: the caller must fence.
     pub fn append(&mut self, machine: &str, seq: u64, record: &Value) -> io::Result<()> {
         let Machine { tree, next } = self.machine(machine)?;
         let (tree, number) = (tree.clone(), *next);
@@ -92,12 +93,12 @@ impl Journal {
         Ok(())
     }
 
-    /// The machine's last record.
+    /// Returns the machine's last record.
     pub fn last(&self, machine: &str) -> io::Result<Option<JournalRecord>> {
         Ok(self.last_n(machine, 1)?.pop())
     }
 
-    /// The machine's last `n` records, oldest first.
+    /// Returns the machine's last `n` records, oldest first.
     pub fn last_n(&self, machine: &str, n: usize) -> io::Result<Vec<JournalRecord>> {
         let Some(Machine { tree, next }) = self.machines.get(machine) else { return Ok(vec![]) };
         let from = key(next.saturating_sub(n as u64));
@@ -105,12 +106,13 @@ impl Journal {
         found.iter().map(|(_, body)| parse(body)).collect()
     }
 
-    /// Names of all machines that ever wrote.
+    /// Returns the names of all machines that have ever written a record.
     pub fn machines(&self) -> Vec<String> {
         self.machines.keys().cloned().collect()
     }
 
-    /// Everything that a stopped daemon's journal holds, oldest first, without changing its files.
+    /// Returns all records in a stopped daemon's journal, oldest first, without modifying its
+    /// files.
     pub fn read_stopped(path: &Path) -> io::Result<BTreeMap<String, Vec<JournalRecord>>> {
         with_copy(path, |copy| {
             let journal = Journal::open(copy)?;
@@ -148,7 +150,8 @@ impl Journal {
     }
 }
 
-/// Renames the journal's directory to a dated name beside it, which says why, and answers with that name.
+/// Renames the journal directory to a sibling whose name contains the reason and a timestamp.
+/// Returns the new path.
 fn move_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     let date = Timestamp::now().strftime("%Y%m%dT%H%M%S%6fZ");
     let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -162,7 +165,7 @@ fn key(number: u64) -> Vec<u8> {
     [&BEGIN[..1], &number.to_be_bytes()].concat()
 }
 
-/// The arrival number in a key, with or without the number of a piece behind it.
+/// Returns the arrival number in a key, which may be followed by a chunk number.
 fn number(key: &[u8]) -> io::Result<u64> {
     let bytes = key.get(1..9).ok_or_else(|| damaged("a key is too short"))?;
     Ok(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -197,7 +200,8 @@ mod tests {
         assert_eq!(error.kind(), ErrorKind::InvalidData, "else no new one is begun");
     }
 
-    /// It may be damaged, or the disk had no room for the look: its flows know the entries of the earlier log.
+    /// The journal may be damaged, or the disk may have had no space for the temporary copy. Its
+    /// flows may still refer to entries of the earlier Raft log.
     #[test]
     fn a_journal_that_cannot_be_read_is_left_behind_too() {
         let home = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,9 @@
-//! Converts the stored log for the consensus: all of it, or a sentence with the reason for a
-//! refusal.
+//! Converts the stored Raft log for the consensus state machine. The conversion either succeeds
+//! completely or returns an error.
 //!
-//! The store's checksums were right, so an unreadable part was written by another version. Going on
-//! without it would lose a vote, a promise or the whole cluster, and is refused.
+//! The store's checksums have been verified, so an unreadable part was written by another version.
+//! Continuing without that part would lose a vote, a promise or the whole cluster state, and is
+//! refused.
 use std::collections::BTreeSet;
 
 use protobuf::Message;
@@ -20,19 +21,19 @@ const WAY_OUT: &str = "start the version that wrote it; if it was damaged, raft.
                        aside only while the other nodes have a majority without this one (`surus ctl \
                        members` there says so)";
 
-/// The promises and the cluster of this node, as stored on disk.
+/// Returns this node's cluster formation record (its promises and its cluster) as stored on disk.
 ///
 /// # Errors
-/// It cannot be read.
+/// Returns an error if the record cannot be parsed.
 pub fn founding_record_of(loaded: &Loaded) -> Result<FoundingRecord, Problem> {
     let Some(stored) = loaded.genesis.clone() else { return Ok(FoundingRecord::default()) };
     serde_json::from_value(stored).map_err(|error| unreadable("the record of its founding", &error))
 }
 
-/// The log as raft-rs reads it.
+/// Returns the log in the form that raft-rs reads.
 ///
 /// # Errors
-/// A part that cannot be read, or that does not fit the others.
+/// Returns an error if a part cannot be parsed or is inconsistent with the rest.
 pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
     let hard_state: HardState = match &loaded.hard_state {
         Some(bytes) => parsed(bytes, "the record of its votes")?,
@@ -67,7 +68,8 @@ pub fn restored(loaded: &Loaded) -> Result<MemoryLog, Problem> {
     Ok(MemoryLog::restore(hard_state, snapshot, entries))
 }
 
-/// A later version has written the state; which one, the members say in it (CON-24).
+/// Builds the error for a state that a later version wrote. It lists the versions of the members
+/// recorded in that state (CON-24).
 fn unknown_state(state: &[u8], error: &dyn std::fmt::Display) -> Problem {
     let state: Value = serde_json::from_slice(state).unwrap_or_default();
     let members = state["members"].as_object().into_iter().flat_map(|members| members.values());
@@ -92,7 +94,7 @@ fn unreadable(what: &str, error: &dyn std::fmt::Display) -> Problem {
     problem!("the Raft log: {what} cannot be read: {error}; {WAY_OUT}")
 }
 
-/// The entries behind the snapshot, none missing.
+/// Parses the entries after the snapshot and checks that none is missing.
 fn entries(loaded: &Loaded, snapshot: u64) -> Result<Vec<Entry>, Problem> {
     let mut entries: Vec<Entry> = Vec::with_capacity(loaded.entries.len());
     for (index, term, bytes) in &loaded.entries {
@@ -161,7 +163,7 @@ mod tests {
         assert!(said.contains("its votes cannot be read: term or index 18446744073709551615"));
     }
 
-    /// Going on with a vote, a promise or a state that is forgotten could elect two or found twice.
+    /// Forgetting a vote, a promise or the state could elect two leaders or form the cluster twice.
     #[test]
     fn what_cannot_be_read_is_not_forgotten() {
         let garbage = || Some(vec![0xff; 3]);

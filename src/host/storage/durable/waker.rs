@@ -1,11 +1,12 @@
-//! Ends the wait for a write that has failed.
+//! Wakes a sled `flush` that is waiting for a write that has failed.
 //!
-//! sled 0.34.7 does not: when one of its own threads cannot write, a `flush` that waits for it
-//! waits for ever (`Log::exit_reservation` keeps the error without a notification). Any later call
-//! finds the error and wakes them all, so this thread makes one.
+//! In sled 0.34.7, if a background thread cannot write, a `flush` that waits for that thread blocks
+//! forever (`Log::exit_reservation` stores the error without notifying the waiters). Any later call
+//! finds the error and wakes all waiters, so a helper thread makes such a call.
 //!
-//! sled has one lock for all databases of a process. A flush that waits holds it, and a batch for another database that
-//! wants it keeps the later call out. So no two databases write at the same time; the disk is flushed outside.
+//! sled has one lock for all databases in a process. A waiting flush holds that lock, and a batch
+//! for another database that queues for it blocks the helper's call. Therefore only one database
+//! writes at a time; the sync to disk happens outside this critical section.
 use std::io;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,25 +15,26 @@ use std::time::Duration;
 
 use sled::{Config, Db};
 
-/// How often it looks for an error while a write is waited for.
+/// Interval between checks for an error while a write is in progress.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 
-/// Held by the database that writes.
+/// Lock held by the database that is writing.
 static WRITES: Mutex<()> = Mutex::new(());
 
 const IDLE: u8 = 0;
 const WRITING: u8 = 1;
 const CLOSED: u8 = 2;
 
-/// The thread that does it for one database. It sleeps while nothing is written.
+/// The helper thread of one database. It is parked while no write is in progress.
 pub struct Waker {
     state: Arc<AtomicU8>,
-    /// Taken by the drop alone.
+    /// Always `Some` until `drop` takes it.
     thread: Option<JoinHandle<()>>,
 }
 
 impl Waker {
-    /// `config` is the one that `db` was opened with: it holds the error.
+    /// Starts the helper thread. `config` must be the configuration that `db` was opened with,
+    /// because sled stores the error there.
     pub fn start(db: Db, config: Config) -> io::Result<Waker> {
         let state = Arc::new(AtomicU8::new(IDLE));
         let shared = state.clone();
@@ -41,8 +43,8 @@ impl Waker {
         Ok(Waker { state, thread: Some(thread) })
     }
 
-    /// Calls `write` when no other database of this process writes, and lets nothing in it wait for ever once a write has
-    /// failed.
+    /// Calls `write` once no other database in this process is writing. If a disk write fails,
+    /// calls inside `write` are woken instead of blocking forever.
     pub fn watch<T>(&self, write: impl FnOnce() -> T) -> T {
         let _only = WRITES.lock().unwrap_or_else(PoisonError::into_inner);
         self.enter(WRITING);
@@ -57,7 +59,7 @@ impl Waker {
     }
 }
 
-/// Waits for the thread: its handle would keep the database open, and its files in use.
+/// Joins the thread, because its handle would keep the database open and its files in use.
 impl Drop for Waker {
     fn drop(&mut self) {
         self.enter(CLOSED);

@@ -1,4 +1,5 @@
-//! The Raft log in sled: one tree, one atomic batch per write, everything checked at open.
+//! Stores the Raft log in sled: one tree and one atomic batch per write. Everything is validated
+//! when the log is opened.
 //!
 //! ```text
 //! e + index  term, bytes      b  first and last index     h  hard state
@@ -35,7 +36,7 @@ pub struct SledLog {
     bounds: Bounds,
 }
 
-/// First and last stored index; empty when the first is the greater.
+/// The first and last stored index. The log is empty if `first` is greater than `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bounds {
     first: u64,
@@ -45,8 +46,9 @@ struct Bounds {
 const EMPTY: Bounds = Bounds { first: 1, last: 0 };
 
 impl SledLog {
-    /// Opens or creates, and checks every record. Damage is `ErrorKind::InvalidData` with a
-    /// sentence: this state directory must then not vote any more, the node needs a new identity.
+    /// Opens or creates the log and validates every record. Damage is reported as
+    /// `ErrorKind::InvalidData`. This state directory must then never vote again, so the node needs
+    /// a new identity.
     pub fn open(path: &Path) -> io::Result<(SledLog, Loaded)> {
         let database = Database::open(path)?;
         let in_context = |e: io::Error| {
@@ -58,17 +60,17 @@ impl SledLog {
         Ok((SledLog { database, tree, bounds }, loaded))
     }
 
-    /// Reads the log of a stopped daemon without changing its files.
+    /// Reads the log of a stopped daemon without modifying its files.
     pub fn read_stopped(path: &Path) -> io::Result<Loaded> {
         with_copy(path, |copy| SledLog::open(copy).map(|(_, loaded)| loaded))
     }
 
-    /// Writes the node's identity, at once and durably.
+    /// Writes the node's identity synchronously and durably.
     pub fn write_identity(&mut self, identity: &Identity) -> io::Result<Duration> {
         self.write(LogWrite { identity: Some(identity.clone()), ..LogWrite::default() })
     }
 
-    /// Writes the record of the cluster's foundation, at once and durably.
+    /// Writes the cluster formation record synchronously and durably.
     pub fn write_genesis(&mut self, genesis: &Value) -> io::Result<Duration> {
         self.write(LogWrite { genesis: Some(genesis.clone()), ..LogWrite::default() })
     }
@@ -188,7 +190,8 @@ fn parse_entry((key, body): &record::Record) -> io::Result<LogEntry> {
     Ok((index, term, bytes.to_vec()))
 }
 
-/// Checks that entries are contiguous and terms never fall; on writing and on reading.
+/// Checks that entries are contiguous and that their terms never decrease. Used both when writing
+/// and when reading.
 fn check_entries(entries: &[LogEntry]) -> Result<(), Problem> {
     for pair in entries.windows(2) {
         let ((index, term, _), (next, next_term, _)) = (&pair[0], &pair[1]);
@@ -229,7 +232,7 @@ fn invalid(what: Problem) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Only of damage does the next start say how this node comes back.
+    /// The daemon explains how to bring the node back only if the error is classified as damage.
     #[test]
     fn a_log_without_one_of_its_entries_is_damaged() {
         let home = tempfile::tempdir().expect("a directory");
@@ -245,8 +248,8 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
     }
 
-    /// The log as 0.2.0 left it on the disk. Read in another way, each member that is upgraded would be a new one, or
-    /// refuse its log.
+    /// The on-disk format of 0.2.0. If it changed, every upgraded member would become a new member
+    /// or reject its log.
     /// Spec: CON-25.
     #[test]
     fn the_log_lies_on_the_disk_as_before() {

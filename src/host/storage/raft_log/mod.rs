@@ -1,5 +1,5 @@
-//! The store of the Raft log: a database of its own, so that damage to it or to the journal does
-//! not affect the other.
+//! Storage for the Raft log. It is a separate database from the journal, so that damage to either
+//! does not affect the other.
 mod log;
 mod writer;
 
@@ -18,41 +18,41 @@ use surus_pure::consensus::recovery::snapshot_file::Voucher;
 /// Index, term and protobuf bytes of one entry.
 pub type LogEntry = (u64, u64, Vec<u8>);
 
-/// The changes of one `Ready`, written all or not at all.
+/// The changes of one `Ready`, written atomically.
 ///
-/// Applied in this order: `compact_to`, `entries`, the rest. A snapshot from a leader replaces the
-/// whole log: give `compact_to: Some(u64::MAX)` with it.
+/// They are applied in this order: `compact_to`, `entries`, then the rest. A snapshot from a leader
+/// replaces the whole log, so pass `compact_to: Some(u64::MAX)` with it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogWrite {
-    /// Snapshot that replaces the stored one, as protobuf bytes; `None` keeps that.
+    /// The new snapshot as protobuf bytes, or `None` to keep the stored one.
     pub snapshot: Option<Vec<u8>>,
-    /// Entries to append, contiguous; stored ones from the first one's index on are replaced.
+    /// Contiguous entries to append. They replace all stored entries from the first one's index on.
     pub entries: Vec<LogEntry>,
-    /// Term, vote and commit index that replace the stored ones, as protobuf bytes; `None` keeps
-    /// those.
+    /// The new term, vote and commit index as protobuf bytes, or `None` to keep the stored ones.
     pub hard_state: Option<Vec<u8>>,
-    /// Index up to which, inclusive, stored entries are removed; `None`: none is.
+    /// The index up to which stored entries are removed (inclusive), or `None` to remove nothing.
     pub compact_to: Option<u64>,
-    /// Identity that replaces the stored one; `None` keeps that.
+    /// The new identity, or `None` to keep the stored one.
     pub identity: Option<Identity>,
-    /// Record of the cluster's founding that replaces the stored one; `None` keeps that.
+    /// The new cluster formation record, or `None` to keep the stored one.
     pub genesis: Option<Value>,
-    /// The node's keys, the present one first, that replace the stored ones; `None` keeps those.
+    /// The node's new keys, the current one first, or `None` to keep the stored ones.
     pub keys: Option<Vec<PrivateKey>>,
 }
 
-/// The private half of a node's key. It lies beside the Raft id, so that neither is lost alone.
+/// A node's private key. It is stored together with the Raft ID, so that neither can be lost
+/// without the other.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateKey(pub [u8; 32]);
 
 impl PrivateKey {
-    /// A new one.
+    /// Generates a random key.
     ///
     /// # Errors
-    /// The kernel gives no randomness.
+    /// Returns an error if the kernel provides no random bytes.
     pub fn draw() -> io::Result<PrivateKey> {
         let mut key = [0; 32];
-        // getrandom(2) fills requests of up to 256 bytes whole.
+        // getrandom(2) always fills requests of up to 256 bytes completely.
         rustix::rand::getrandom(&mut key, rustix::rand::GetRandomFlags::empty())?;
         Ok(PrivateKey(key))
     }
@@ -64,40 +64,42 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// Identity of this state directory. The raft id is drawn once and never used by another.
+/// Identity of this state directory. Its Raft ID is generated once and never reused by another
+/// directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Raft id of this node.
+    /// Raft ID of this node.
     pub raft_id: u64,
-    /// Id of the cluster; `None` until the node belongs to one.
+    /// ID of the cluster, or `None` until the node belongs to one.
     pub cluster_id: Option<String>,
-    /// Number of `surus recover` runs in the history of the cluster; 0 before the first.
+    /// Number of `surus recover` runs in the history of the cluster.
     pub cluster_epoch: u64,
-    /// The signature under the key of the snapshot with which this node began the cluster; `None`: it did not.
+    /// The signature on the key of the snapshot from which this node started the cluster, or `None`
+    /// if it did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voucher: Option<Voucher>,
 }
 
-/// Content of the store, checked.
+/// The validated contents of the store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Loaded {
-    /// Term, vote and commit index, as protobuf bytes; `None` before the first write.
+    /// Term, vote and commit index as protobuf bytes, or `None` before the first write.
     pub hard_state: Option<Vec<u8>>,
-    /// Entries behind the snapshot, contiguous, terms never falling.
+    /// The entries after the snapshot. They are contiguous and their terms never decrease.
     pub entries: Vec<LogEntry>,
-    /// The latest snapshot, as protobuf bytes; `None`: none was written.
+    /// The latest snapshot as protobuf bytes, or `None` if none was written.
     pub snapshot: Option<Vec<u8>>,
-    /// Identity of the state directory; `None` in a new one.
+    /// Identity of the state directory, or `None` if the directory is new.
     pub identity: Option<Identity>,
-    /// Record of the cluster's founding; `None` before the node took part in one.
+    /// The cluster formation record, or `None` until the node has taken part in forming a cluster.
     pub genesis: Option<Value>,
-    /// The node's keys, the present one first; none before the first start of a version that has
-    /// them.
+    /// The node's keys, the current one first. Empty until the first start of a version that
+    /// supports node keys.
     pub keys: Vec<PrivateKey>,
 }
 
-/// A durable Raft log. An error of `write` is final.
+/// A durable Raft log. An error from `write` is fatal.
 pub trait LogStore: Send {
-    /// Returns when everything is on the disk, with the time that took.
+    /// Writes the changes, waits until they are on disk and returns the time that took.
     fn write(&mut self, write: LogWrite) -> io::Result<Duration>;
 }

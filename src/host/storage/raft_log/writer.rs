@@ -1,5 +1,5 @@
-//! The thread that writes the Raft log: in order, off the reactor, and with the age of pending
-//! writes.
+//! The thread that writes the Raft log. It writes in order, keeps disk I/O off the reactor and
+//! tracks the age of pending writes.
 use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use super::{LogStore, LogWrite};
 
-/// Numbers of writes and when they were submitted, oldest first.
+/// Sequence numbers and submission times of the pending writes, oldest first.
 type Pending = Arc<Mutex<VecDeque<(u64, Instant)>>>;
 
-/// Hands writes to a thread of their own. Dropping it waits until all submitted ones are done.
+/// Passes writes to a dedicated thread. Dropping this value waits until all submitted writes are
+/// complete.
 pub struct LogWriter {
     jobs: Option<Sender<(u64, LogWrite)>>,
     pending: Pending,
@@ -20,8 +21,8 @@ pub struct LogWriter {
 }
 
 impl LogWriter {
-    /// Starts the thread. `answer` is called on it, once for each write, in order; for a tokio
-    /// channel give `move |number, result| { sender.send((number, result)).ok(); }`.
+    /// Starts the thread. The callback runs on that thread once per write, in order. For a tokio
+    /// channel, pass `move |number, result| { sender.send((number, result)).ok(); }`.
     pub fn start(
         store: impl LogStore + 'static,
         answer: impl FnMut(u64, io::Result<Duration>) + Send + 'static,
@@ -35,15 +36,15 @@ impl LogWriter {
         Ok(LogWriter { jobs: Some(jobs), pending, thread: Some(thread) })
     }
 
-    /// Queues a write; never blocks. The answer comes with its number.
+    /// Queues a write without blocking. The callback receives `number` together with the result.
     pub fn submit(&self, number: u64, write: LogWrite) {
         lock(&self.pending).push_back((number, Instant::now()));
         let jobs = self.jobs.as_ref().expect("the channel is there until the drop");
         jobs.send((number, write)).expect("the thread takes jobs until the drop");
     }
 
-    /// Age of the oldest unanswered write; `None`: nothing waits. An arbiter whose append is stuck
-    /// for too long must step down.
+    /// Returns the age of the oldest pending write, or `None` if there is none. An arbiter whose
+    /// append is stuck for too long must step down.
     pub fn age_of_oldest_pending(&self) -> Option<Duration> {
         lock(&self.pending).front().map(|(_, since)| since.elapsed())
     }
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc;
 
-    /// A disk that waits for permission.
+    /// A store whose writes block until the test permits them.
     struct Slow(mpsc::Receiver<io::Result<()>>);
 
     impl LogStore for Slow {
@@ -112,7 +113,8 @@ mod tests {
         assert_eq!(writer.age_of_oldest_pending(), None);
     }
 
-    /// The database is closed behind it: a promise that still waited would be lost with the process.
+    /// The database is closed afterwards, so a promise that was still queued would be lost when the
+    /// process exits.
     #[test]
     fn the_end_waits_for_all_that_was_submitted() {
         let (permit, wait) = channel();
