@@ -1,32 +1,36 @@
-//! The environment variables that the programs which Surus starts may have.
+//! Filters the environment variables that are passed to child processes.
 use std::process::Command;
 
 use super::account::Account;
 use super::systemd::NOTIFY_SOCKET;
 
-/// True for a variable that may hold Surus's own secrets and is kept from the programs it starts.
+/// Returns true for a variable that may contain Surus's secrets and must not be passed to child
+/// processes.
 pub fn is_private_variable(name: &str) -> bool {
     name.starts_with("PATRONI_")
 }
 
-/// True for a variable for the daemon alone: its secrets, and systemd's socket. A child that has
-/// that could report the service as ready or stopping.
+/// Returns true for a variable that only the daemon may see: its secrets and the systemd
+/// notification socket. A child with access to the socket could report the service as ready or
+/// stopping.
 pub fn is_withheld(name: &str) -> bool {
     is_private_variable(name) || name == NOTIFY_SOCKET
 }
 
-/// Variables by which libpq prefers another password or server to those of a password file and a
-/// connection string. Backup tools want them in the environment of the whole service.
+/// Variables that make libpq override the password file or the server in a connection string.
+/// Backup tools often need them in the environment of the whole service.
 const OTHER_LOGINS: [&str; 4] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"];
 
-/// Removes the logins of other tools, for a program that gets one of Surus's.
+/// Removes the libpq connection variables of other tools from a command that is given Surus's own
+/// credentials.
 pub fn without_other_logins(command: &mut Command) {
     for name in OTHER_LOGINS {
         command.env_remove(name);
     }
 }
 
-/// Removes the daemon's configuration (it holds passwords), and sets the account's HOME and names.
+/// Removes the daemon's configuration variables, which contain passwords, and sets HOME, USER and
+/// LOGNAME for the OS user `run_as`.
 pub fn clean_environment(command: &mut Command, run_as: Option<&Account>) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();

@@ -1,4 +1,4 @@
-//! Listening addresses as people write them, opened in one way for every listener.
+//! Opens configured listen addresses in the same way for every listener.
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener, ToSocketAddrs};
 
@@ -7,15 +7,15 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use super::keepalive;
 use surus_pure::config::{HostPort, is_loopback};
 
-/// Connections that may wait to be accepted, as in Rust's own listeners.
+/// Maximum number of connections waiting to be accepted, as in the Rust standard library.
 const BACKLOG: i32 = 128;
 
-/// Opens `address`. `*` and an empty host are every address of this machine, IPv4 and IPv6 alike;
-/// where the kernel has no IPv6, IPv4 alone. A name is opened at each of its addresses.
-/// Accepted connections use TCP keepalives.
+/// Listens on `address`. `*` and an empty host mean all IPv4 and IPv6 addresses of this machine, or
+/// only IPv4 if the kernel has no IPv6. A host name is bound at each of its addresses. Accepted
+/// connections use TCP keepalives.
 ///
 /// # Errors
-/// None of them can be opened, or one is in use.
+/// Returns an error if no address can be bound or any address is in use.
 pub fn open(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     let listeners = bind(address)?;
     listeners.iter().for_each(keepalive::enable);
@@ -46,7 +46,8 @@ fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     Ok(opened)
 }
 
-/// One listener for IPv4 and IPv6, whatever this host prefers: with `net.ipv6.bindv6only` it would be for IPv6 alone.
+/// Opens a dual-stack listener regardless of the host's default. With `net.ipv6.bindv6only`, the
+/// default is IPv6 only.
 fn open_both(port: u16) -> io::Result<TcpListener> {
     let flags = SocketFlags::CLOEXEC;
     let socket = socket_with(AddressFamily::INET6, SocketType::STREAM, flags, None)?;
@@ -57,7 +58,7 @@ fn open_both(port: u16) -> io::Result<TcpListener> {
     Ok(TcpListener::from(socket))
 }
 
-/// Opens those of a name's addresses that this host has.
+/// Binds each of the resolved addresses that is local to this host.
 fn open_all(found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<TcpListener>> {
     let (mut opened, mut missing) = (Vec::new(), None);
     for at in found {
@@ -73,13 +74,15 @@ fn open_all(found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<TcpListen
     }
 }
 
-/// The address is not this host's. /etc/hosts names `::1` also where the kernel was started without IPv6.
+/// Returns true if the error means that the address is not local. /etc/hosts lists `::1` even if
+/// the kernel was booted without IPv6.
 fn is_absent(error: &io::Error) -> bool {
     let has_no_family = error.raw_os_error() == Some(libc::EAFNOSUPPORT);
     has_no_family || error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
-/// As [`open`], for a service with one listener: of a name's addresses one that other hosts reach goes first.
+/// Like [`open`], for a service with a single listener. Prefers an address that other hosts can
+/// reach.
 pub fn open_one(address: &HostPort) -> io::Result<TcpListener> {
     preferred(open(address)?).ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }
@@ -88,7 +91,8 @@ fn preferred(opened: Vec<TcpListener>) -> Option<TcpListener> {
     opened.into_iter().min_by_key(|listener| loopback(listener).is_some())
 }
 
-/// The loopback address behind a name that does not say so. Debian gives it to the host's own name.
+/// Returns the loopback address of a host name that unexpectedly resolves only to loopback. Debian
+/// maps the machine's host name to such an address.
 fn only_here(address: &HostPort, opened: &[TcpListener]) -> Option<IpAddr> {
     let is_meant = is_loopback(&address.host) || address.host.contains("localhost");
     let found: Option<Vec<IpAddr>> = opened.iter().map(loopback).collect();
@@ -122,10 +126,10 @@ mod tests {
         assert!(reached(&opened[0], "127.0.0.1") && !reached(&opened[0], "::1"));
     }
 
-    /// Clients that came by IPv4 were refused.
+    /// Otherwise IPv4 clients would be refused.
     #[test]
     fn both_families_do_not_depend_on_the_hosts_settings() {
-        // SAFETY: a plain system call; it gives this test's thread another network.
+        // SAFETY: a plain system call that moves this test's thread to a new network namespace.
         let is_alone = unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0;
         let setting = "/proc/sys/net/ipv6/bindv6only";
         if !is_alone || std::fs::write(setting, "1").is_err() {
@@ -137,7 +141,8 @@ mod tests {
         }
     }
 
-    /// The daemon did not start with `listen: localhost:8008`. Source: patroni/patroni#3383.
+    /// The daemon must start with `listen: localhost:8008` on a host without IPv6. Source:
+    /// patroni/patroni#3383.
     #[test]
     fn an_address_without_its_family_is_one_that_is_missing() {
         let absent = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EADDRINUSE]
@@ -145,7 +150,7 @@ mod tests {
         assert_eq!(absent, [true, true, false]);
     }
 
-    /// Its clients would get the answers of another program there.
+    /// Clients that connect to that address would reach another program.
     #[test]
     fn an_address_that_is_in_use_is_not_left_out() {
         let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -155,7 +160,7 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 
-    /// On Debian the own name is 127.0.1.1: each node waited for the others.
+    /// Debian maps the host name to 127.0.1.1, so every node would wait for its peers forever.
     #[test]
     fn a_name_that_only_this_host_reaches_is_told() {
         let told = |host: &str| {
@@ -163,14 +168,14 @@ mod tests {
             let opened = open(&address).expect("a free port");
             only_here(&address, &opened).map(|found| found.to_string())
         };
-        // The resolver takes the number for 127.0.1.1.
+        // The resolver parses this number as 127.0.1.1.
         assert_eq!(told("2130706689").as_deref(), Some("127.0.1.1"));
         for host in ["127.0.1.1", "localhost", "0.0.0.0", "*"] {
             assert_eq!(told(host), None, "{host}");
         }
     }
 
-    /// /etc/hosts may have the loopback address first.
+    /// /etc/hosts may list the loopback address first.
     #[test]
     fn of_several_addresses_one_that_others_reach_is_listened_on() {
         let opened = ["127.0.0.1:0", "0.0.0.0:0"].map(|at| TcpListener::bind(at).expect("a port"));

@@ -1,6 +1,6 @@
-//! Small files that only this account can have written, as their content is trusted.
+//! Reads and writes small trusted files, making sure that only this OS user can have written them.
 //!
-//! The directory may belong to another account, which can put anything there in place of ours.
+//! The directory may belong to another OS user, who can replace such a file with anything.
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -8,21 +8,21 @@ use std::path::Path;
 
 use super::rng::random_id;
 
-/// Longest file that counts as ours, in bytes.
+/// Maximum size of a trusted file, in bytes.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// Replaces the file whole, without following a link at any step.
+/// Replaces the file atomically, without following a symlink at any step.
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
     put(path, text, |_| Ok(()))
 }
 
-/// As [`write`], durable before this returns: for what has to outlive the machine's next start.
+/// Like [`write`], but also syncs to disk, for data that must survive a reboot.
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn write_for_good(path: &Path, text: &str) -> io::Result<()> {
     put(path, text, File::sync_all)?;
     path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
@@ -47,11 +47,11 @@ fn create(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-/// Text of a file that this account wrote; `None` where there is none, or where another account can
-/// have written it.
+/// Returns the contents of a file that this OS user wrote. Returns `None` if the file does not
+/// exist or another OS user could have written it.
 ///
 /// # Errors
-/// It cannot be read.
+/// Returns an error if the file cannot be read.
 pub fn read(path: &Path) -> io::Result<Option<String>> {
     let mut options = OpenOptions::new();
     options.read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
@@ -60,7 +60,7 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR)) => {
             return Ok(None);
         }
-        // A link, which we never make, or a socket.
+        // The path is a symlink, which Surus never creates here, or a socket.
         Err(error) if matches!(error.raw_os_error(), Some(libc::ELOOP | libc::ENXIO)) => {
             return Ok(None);
         }
@@ -111,7 +111,7 @@ mod tests {
         }
     }
 
-    /// Root would stop the processes that PostgreSQL's account names there.
+    /// Otherwise root would stop any process whose PID the PostgreSQL OS user wrote there.
     #[test]
     fn a_file_that_another_account_owns_is_not_believed() {
         if !rustix::process::geteuid().is_root() {

@@ -1,7 +1,8 @@
-//! Random ids.
+//! Generates random IDs.
 use super::clock;
 
-/// A random id; never 0, and below 2^63, so that every reader of JSON can hold it.
+/// Returns a random ID. It is never 0 and always below 2^63, so that it fits a signed 64-bit
+/// integer in JSON.
 pub fn random_id() -> u64 {
     let mut bytes = [0u8; 8];
     let drawn = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());

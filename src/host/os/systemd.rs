@@ -1,4 +1,4 @@
-//! Notifications to systemd (sd_notify(3)): ready, reloading, stopping, alive.
+//! Notifications to systemd (sd_notify(3)): ready, reloading, stopping and watchdog pings.
 use std::ffi::OsStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Environment variable with the service manager's socket; for the daemon alone, see
+/// Environment variable with the service manager's socket. It is not passed to child processes: see
 /// [`super::environment::is_withheld`].
 pub const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 
-/// Sends notifications; does nothing without a service manager.
+/// Sends notifications to systemd. Does nothing if there is no service manager.
 pub struct Notifier(Option<(UnixDatagram, SocketAddr)>);
 
 impl Notifier {
-    /// Opens the socket that the environment names; an unusable one is logged and ignored.
+    /// Opens the socket named in the environment. An unusable socket is logged and ignored.
     pub fn from_environment() -> Notifier {
         let named = std::env::var_os(NOTIFY_SOCKET).filter(|name| !name.is_empty());
         Notifier(named.and_then(|name| match open(&name) {
@@ -28,25 +28,25 @@ impl Notifier {
         }))
     }
 
-    /// Reports that signals are handled from here on, or that a reload has ended.
+    /// Reports that signals are now handled, or that a reload has completed.
     pub fn ready(&self) {
         self.say("READY=1");
     }
 
-    /// Reports the begin of a reload; [`Notifier::ready`] ends it.
+    /// Reports the start of a reload. [`Notifier::ready`] reports its completion.
     pub fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1000;
         self.say(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
     }
 
-    /// Reports that the daemon stops.
+    /// Reports that the daemon is stopping.
     pub fn stopping(&self) {
         self.say("STOPPING=1");
     }
 
-    /// Asks every `step` for more time to stop, for `at_most`. Patroni's unit has 30 s, after which the
-    /// daemon would be killed while PostgreSQL writes its last checkpoint.
+    /// Extends the stop timeout every `step`, for up to `at_most`. Patroni's unit allows 30 s,
+    /// after which the daemon would be killed while PostgreSQL writes its shutdown checkpoint.
     pub async fn ask_for_time(&self, step: Duration, at_most: Duration) {
         let (mut waited, next) = (Duration::ZERO, 3 * step);
         while waited < at_most {
@@ -56,7 +56,8 @@ impl Notifier {
         }
     }
 
-    /// Reports four times within `limit` that the daemon works, for as long as `works` says so. Never returns.
+    /// Pings the watchdog four times per `limit` whenever the health callback returns true. Never
+    /// returns.
     pub async fn keep_alive(&self, limit: Duration, works: impl Fn() -> bool) {
         loop {
             if works() {
@@ -76,25 +77,27 @@ impl Notifier {
 
 #[cfg(test)]
 impl Notifier {
-    /// One that speaks to the socket at this path.
+    /// Returns a notifier for the socket at this path.
     pub fn to(path: &std::path::Path) -> Notifier {
         Notifier(Some(open(path.as_os_str()).expect("opens")))
     }
 }
 
-/// The time without a report after which systemd ends this process: `WatchdogSec=` in its unit. `None`: it does not.
+/// Returns the time without a ping after which systemd kills this process (`WatchdogSec=` in its
+/// unit), or `None` if the watchdog is disabled.
 pub fn watchdog_limit() -> Option<Duration> {
     let number = |name: &str| -> Option<u64> { std::env::var(name).ok()?.parse().ok() };
     limit_of(std::process::id().into(), number("WATCHDOG_PID"), number("WATCHDOG_USEC"))
 }
 
-/// The variables also reach the programs that a service starts, so they name the process that is meant.
+/// Returns the watchdog timeout if it applies to this process. Child processes inherit the
+/// variables, so `WATCHDOG_PID` names the intended process.
 fn limit_of(own_pid: u64, pid: Option<u64>, micros: Option<u64>) -> Option<Duration> {
     let is_meant = pid.is_none_or(|pid| pid == own_pid);
     micros.filter(|micros| is_meant && *micros > 0).map(Duration::from_micros)
 }
 
-/// Opens a socket to a path or, after an `@`, an abstract name. Sends never block.
+/// Opens a socket for a path, or for an abstract name that starts with `@`. Sends never block.
 fn open(name: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let to = match name.as_bytes() {
         [b'@', abstract_name @ ..] => SocketAddr::from_abstract_name(abstract_name)?,
@@ -156,7 +159,7 @@ mod tests {
         assert_eq!([heard(&at), heard(&at)], ["EXTEND_TIMEOUT_USEC=6000"; 2]);
     }
 
-    /// Else it would end a healthy daemon.
+    /// Otherwise systemd would kill a healthy daemon.
     #[tokio::test]
     async fn the_watchdog_of_a_unit_is_answered_while_the_daemon_works() {
         let dir = tempfile::tempdir().expect("a directory");

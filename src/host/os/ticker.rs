@@ -1,8 +1,8 @@
-//! A periodic timer of the kernel.
+//! A periodic timer based on timerfd.
 //!
-//! A sleeping reactor is woken once per tick; by a timer of the reactor's own it would be woken
-//! about three times (its wheel turns, the timer fires, it wakes itself). An idle node does little
-//! else than tick, so this is a quarter of what it costs.
+//! It wakes a sleeping reactor once per tick. The reactor's built-in timer would wake it about
+//! three times: to advance the timer wheel, to fire the timer and to wake itself. An idle node does
+//! little besides ticking, so this accounts for a quarter of its cost.
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -14,31 +14,33 @@ use rustix::time::{
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Ticks until dropped. Several missed ticks count as one.
+/// Ticks until it is dropped. Several missed ticks are merged into one.
 pub struct Ticker {
     fd: AsyncFd<OwnedFd>,
     every: Duration,
 }
 
 impl Ticker {
-    /// The first tick comes after `every`. Needs a running reactor.
+    /// Creates a ticker whose first tick comes after `every`. Requires a running reactor.
     ///
     /// # Errors
-    /// The kernel gives no timer (no descriptors are left).
+    /// Returns an error if the timer cannot be created, for example because no descriptors are
+    /// available.
     pub fn new(every: Duration) -> io::Result<Ticker> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let fd = timerfd_create(TimerfdClockId::Boottime, flags)?;
-        // SAFETY: the descriptor is owned by the AsyncFd from here on and closed only with it.
+        // SAFETY: the AsyncFd owns the descriptor from here on and closes it only when it is
+        // dropped.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE)? };
         let mut ticker = Ticker { fd, every: Duration::ZERO };
         ticker.set(every)?;
         Ok(ticker)
     }
 
-    /// Changes the interval; does nothing when it has that value already.
+    /// Changes the interval. Does nothing if the interval is unchanged.
     ///
     /// # Errors
-    /// The kernel refuses the time.
+    /// Returns an error if the kernel rejects the interval.
     pub fn set(&mut self, every: Duration) -> io::Result<()> {
         if every == self.every {
             return Ok(());
@@ -51,10 +53,10 @@ impl Ticker {
         Ok(())
     }
 
-    /// Resolves at the next tick, or at once when one was missed.
+    /// Waits for the next tick. Returns immediately if a tick was missed.
     ///
     /// # Errors
-    /// The reactor is shutting down.
+    /// Returns an error if the reactor is shutting down.
     pub async fn tick(&self) -> io::Result<()> {
         loop {
             let mut ready = self.fd.readable().await?;
@@ -91,7 +93,7 @@ mod tests {
         let ticker = Ticker::new(Duration::from_millis(20)).expect("a timer");
         std::thread::sleep(Duration::from_millis(200));
         let began = Instant::now();
-        // The next one may come at once; between that and the third is a whole interval.
+        // The second tick may come immediately, but a full interval separates it from the third.
         for _ in 0..3 {
             ticker.tick().await.expect("a tick");
         }
@@ -99,7 +101,7 @@ mod tests {
         assert!(took >= Duration::from_millis(19), "the missed ones are made up for: {took:?}");
     }
 
-    /// A lowered ttl is kept by renewing more often.
+    /// A lowered ttl requires more frequent renewals immediately.
     #[tokio::test]
     async fn a_shorter_pace_counts_at_once() {
         let mut ticker = Ticker::new(Duration::from_secs(3600)).expect("a timer");
