@@ -1,4 +1,4 @@
-//! The directory of PostgreSQL's programs.
+//! Locates the directory of the PostgreSQL binaries.
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -18,25 +18,27 @@ use surus_pure::postgres::connection_security::unknown_to;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::{Problem, problem};
 
-/// Programs without which Surus does not start. `check_prerequisites` reports the others.
+/// Binaries without which Surus does not start. `check_prerequisites` reports any other missing
+/// binary.
 pub const PROGRAMS: [&str; 6] =
     ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
 
-/// Limit for a program that only says its version.
+/// Timeout for a binary that only prints its version.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const STEP: Duration = Duration::from_millis(2);
 
-/// Distributions' usual places; `*` stands for a version.
+/// Standard locations in Linux distributions. `*` stands for a version.
 const USUAL: [&str; 3] = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/local/pgsql/bin"];
 
-/// The directory whose programs serve `postgresql`: its bin_dir, else the newest found in PATH or
-/// in the usual places; if the data directory exists, the newest of its major version. The error
-/// names the missing programs and the directories that were searched.
+/// Returns the directory of the binaries for `postgresql`: its `bin_dir`, or else the newest
+/// version in PATH or the standard locations. If the data directory exists, only its major version
+/// is considered. The error lists the missing binaries and the directories that were searched.
 pub fn find_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
     complete(postgresql, select_bin_dir(postgresql)?)
 }
 
-/// The same for data of this major version, whatever the data directory holds now.
+/// Like [`find_bin_dir`], for the given major version regardless of the current contents of the
+/// data directory.
 pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
     complete(postgresql, select(postgresql, Some(major))?)
 }
@@ -49,7 +51,7 @@ fn complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
     Err(problem!("`{}` has no {}; install them there", dir.display(), missing.join(", ")))
 }
 
-/// As [`find_bin_dir`], without a check of a configured bin_dir.
+/// Like [`find_bin_dir`], but does not check a configured `bin_dir`.
 pub(crate) fn select_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
     select(postgresql, data_version(&postgresql.data_dir).map(Version::major))
 }
@@ -72,8 +74,8 @@ fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Probl
     })
 }
 
-/// The newest of these programs that are of this major version; `None`: of any. The first of equals: PATH is searched
-/// before the usual places.
+/// Returns the directory with the newest binaries of major version `wanted`, or of any version if
+/// `None`. Ties go to the first directory, so PATH takes precedence over the standard locations.
 fn newest(
     programs: impl Iterator<Item = (Version, PathBuf)>,
     wanted: Option<u32>,
@@ -83,15 +85,15 @@ fn newest(
     newest.map(|(_, dir)| dir)
 }
 
-/// Those of the programs that `dir` lacks or does not let us run.
+/// Returns the required binaries that are missing from `dir` or not executable.
 pub(crate) fn missing_programs<'a>(postgresql: &'a Postgresql, dir: &Path) -> Vec<&'a str> {
     let runs = |program: &&str| is_executable(&dir.join(program));
     let names = PROGRAMS.into_iter().map(|program| postgresql.bin_names.of(program));
     names.filter(|program| !runs(program)).collect()
 }
 
-/// Returns the first connection security setting that the programs in `dir` do not have, as its key
-/// and the reason. PostgreSQL's programs would otherwise connect without the setting.
+/// Returns the configuration key and the reason for the first connection security setting that the
+/// binaries in `dir` do not support. They would otherwise connect without the setting.
 pub(crate) fn unknown_security_setting(
     postgresql: &Postgresql,
     dir: &Path,
@@ -108,7 +110,7 @@ pub(crate) fn unknown_security_setting(
             Some((key, unknown.reason))
         })
     };
-    // The program is run only if a setting depends on its version.
+    // Run the binary only if a setting depends on its version.
     first_unknown(Version::major_release(*MANAGED.start()))?;
     let server = dir.join(postgresql.bin_names.of("postgres"));
     match version_of(&server) {
@@ -124,20 +126,20 @@ pub(crate) fn is_executable(path: &Path) -> bool {
     path.is_file() && access(path, Access::EXEC_OK).is_ok()
 }
 
-/// The version that `postgres --version` in `dir` prints; `None` where it cannot be run.
+/// Returns the version that `postgres --version` in `dir` prints, or `None` if it cannot be run.
 pub fn program_version(dir: &Path) -> Option<Version> {
     version_of(&dir.join("postgres"))
 }
 
-/// The same of a server program with another name.
+/// Like `program_version`, for a server binary with any name.
 pub(crate) fn version_of(server: &Path) -> Option<Version> {
     let mut question = as_owner(server).ok()?;
     let output = answer_of(question.arg("--version"), ANSWER_MAX).ok()?;
     Version::of_program(&String::from_utf8_lossy(&output))
 }
 
-/// A program that runs without the daemon's configuration in its environment, and with root's rights
-/// only where root alone can have put it there.
+/// Builds a command without the daemon's configuration in its environment. It keeps root privileges
+/// only if no other OS user can have installed the binary.
 fn as_owner(program: &Path) -> std::io::Result<Command> {
     let mut command = Command::new(program);
     let owned = geteuid().is_root() && !is_roots(program, false);
@@ -155,7 +157,8 @@ fn as_owner(program: &Path) -> std::io::Result<Command> {
     Ok(command)
 }
 
-/// Standard output of a program that prints little; one that runs for longer than `at_most` is killed.
+/// Returns the standard output of a command that prints little. Kills the command if it runs longer
+/// than `at_most`.
 fn answer_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8>> {
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let (mut child, begun) = (command.spawn()?, Instant::now());
@@ -177,7 +180,7 @@ fn candidates() -> Vec<PathBuf> {
     dirs
 }
 
-/// Directories that fit a pattern with one `*`.
+/// Returns the directories that match a pattern with one `*`.
 fn expand(pattern: &str) -> Vec<PathBuf> {
     let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
     let (parent, prefix) = before.rsplit_once('/').unwrap_or(("", before));
@@ -187,7 +190,8 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
     fitting.map(|name| PathBuf::from(format!("{parent}/{name}{after}"))).collect()
 }
 
-/// The major version of a data directory, from its PG_VERSION. PostgreSQL's account may have put anything in its place.
+/// Returns the major version in a data directory's PG_VERSION. The file is untrusted, because
+/// PostgreSQL's OS user may have replaced it with anything.
 pub fn data_version(dir: &Path) -> Option<Version> {
     let text = Files::of(None).read(&dir.join("PG_VERSION")).ok().flatten();
     text.and_then(|text| Version::parse(&text))
@@ -201,7 +205,7 @@ mod tests {
     use crate::postgres::testing::install;
     use surus_pure::config::load;
 
-    /// A new node has no data yet; its leader's version counts.
+    /// A new node has no data yet, so the leader's version applies.
     #[test]
     fn of_several_versions_the_newest_that_fits_is_taken() {
         let chosen = |wanted| {
@@ -234,14 +238,15 @@ mod tests {
         assert_eq!(lacks(", bin_name: {pg_ctl: pg_ctl17}"), "");
     }
 
-    /// A daemon starts, and `surus validate` ends, although its disk hangs.
+    /// The daemon must start, and `surus validate` must finish, even if the disk with the binaries
+    /// hangs.
     #[test]
     fn a_program_that_does_not_answer_is_not_waited_for() {
         let answer = answer_of(Command::new("sleep").arg("5"), Duration::from_millis(20));
         assert!(answer.is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut));
     }
 
-    /// It is read before the daemon begins, and by `surus validate`.
+    /// PG_VERSION is read before the daemon starts, and by `surus validate`.
     /// Spec: SEC-1.
     #[test]
     fn a_pipe_in_the_place_of_the_version_is_not_waited_for() {

@@ -1,4 +1,4 @@
-//! This node by its own file: the member that others see, and its PostgreSQL server.
+//! Builds this node's member description and PostgreSQL server from the local configuration file.
 use std::path::Path;
 
 use super::bin_dir::unknown_security_setting;
@@ -15,7 +15,7 @@ use surus_pure::config::{Config, Postgresql};
 use surus_pure::postgres::connection_security::refused_in_own_sessions;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The member that this node's own file describes, which names no key.
+/// Returns the member that this node's configuration file describes. It has no key.
 pub fn member_of(config: &Config) -> Member {
     let postgres = config.postgresql.as_ref();
     let database = postgres.map_or("postgres", |p| p.database.as_str());
@@ -34,23 +34,24 @@ pub fn member_of(config: &Config) -> Member {
     }
 }
 
-/// The URL of the connection pool beside this PostgreSQL.
+/// Returns the URL of the connection pooler in front of this PostgreSQL server.
 pub fn proxy_url(config: &Postgresql) -> Option<String> {
     let address = config.proxy_address.as_ref()?;
     Some(format!("postgres://{address}/{}", config.database))
 }
 
-/// Beginning of the URLs of a REST interface by this file, or one like it.
+/// Returns the URL scheme of the REST API for this configuration, which is also assumed for
+/// similarly configured nodes.
 pub fn scheme(config: &Config) -> &'static str {
     if config.restapi.tls.is_some() { "https://" } else { "http://" }
 }
 
-/// The server that this file describes.
+/// Returns the server that this configuration describes.
 ///
 /// # Errors
-/// There are no binaries or no account that they may run as, Surus's own directory for PostgreSQL
-/// cannot be made, or the data directory holds it; or a connection security setting cannot take
-/// effect.
+/// Returns an error if the binaries or an OS user to run them are missing, if Surus's directory for
+/// PostgreSQL cannot be created or is inside the data directory, or if a connection security
+/// setting cannot take effect.
 pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Problem> {
     directories::refuse_overlap(&config.data_dir, state_dir).context("postgresql.data_dir")?;
     let run_as = Account::for_data_dir(&config.data_dir)?;
@@ -78,7 +79,7 @@ pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Proble
     })
 }
 
-/// The way to this node's own server by its file alone.
+/// Returns the connection to the local server, derived from the configuration file only.
 fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
     Connection {
         host: local_host(config),
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// The others reach it by what it says, and judge it by its tags.
+    /// Other nodes connect to a member at its published addresses and evaluate it by its tags.
     #[test]
     fn a_member_is_described_by_where_it_is_reached() {
         let text = "scope: s\nname: n\ntags: {nofailover: true}\nrestapi: {listen: '0.0.0.0:1', \
@@ -120,7 +121,7 @@ mod tests {
         assert_eq!((own.host.as_str(), own.public_host.as_deref()), ("127.0.0.1", Some("h")));
     }
 
-    /// By its paths the file is in order; a new copy would have removed this node's vote.
+    /// The configured paths look valid, but a new base backup would delete this node's Raft vote.
     #[test]
     fn a_state_that_a_link_leads_into_the_data_is_refused() {
         let home = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,9 @@
-//! Configuration files that other accounts of this host can read or change.
+//! Detects configuration files that other OS users can read or modify.
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// One sentence for such a file; `None`: there is nothing to say, or it cannot be looked at.
+/// Returns a warning if `file` is world-writable, or is world-readable and contains a password.
+/// Returns `None` otherwise, or if the file cannot be examined.
 pub fn exposure(file: &Path) -> Option<String> {
     let mode = std::fs::metadata(file).ok()?.permissions().mode();
     let name = file.display();
@@ -16,7 +17,8 @@ pub fn exposure(file: &Path) -> Option<String> {
         .then(|| format!("every account of this host can read the passwords in {name}: chmod o-r"))
 }
 
-/// As [`exposure`], for a file that holds a secret and nothing else; `what`: a password, for example.
+/// Like [`exposure`], for a file that contains only a secret. `what` names the kind of secret, for
+/// example "password".
 pub fn exposed_secret(file: &Path, what: &str) -> Option<String> {
     let mode = std::fs::metadata(file).ok()?.permissions().mode();
     let name = file.display();
