@@ -1,22 +1,22 @@
-//! Ends of the daemon that leave PostgreSQL to its guard.
+//! Exits the daemon on a fatal error and leaves PostgreSQL to the guard.
 use std::fmt::Display;
 
 use super::log::{self, CRITICAL};
 
-/// Ends the daemon when its journal, log or timer fails: without them it must not act. The guard
-/// stops PostgreSQL when the lease runs out.
+/// Exits the daemon after a failure of its journal, Raft log or timer, without which it must not
+/// act. The guard stops PostgreSQL when the lease expires.
 pub fn fence(what: &str, why: &dyn Display) -> ! {
     tracing::error!(%why, "{what}: this node stops; its guard ends PostgreSQL with the lease");
     log::flush();
     std::process::exit(3);
 }
 
-/// Exit code of [`halt`], EX_CONFIG of sysexits: to start this version again changes nothing.
+/// Exit code of [`halt`]: EX_CONFIG from sysexits. Restarting the same version will not help.
 pub const HALTED: i32 = 78;
 
-/// Ends the daemon when it must not go on as it is configured or installed: the log holds an entry that
-/// this version does not know, or another node runs under this name. A server that may write here is
-/// ended by its guard.
+/// Exits the daemon when it must not continue with its current configuration or version: the Raft
+/// log contains an entry that this version does not know, or another node is running under the same
+/// name. If the local server may be accepting writes, the guard stops it.
 pub fn halt(sentence: &str) -> ! {
     tracing::error!(target: CRITICAL, "{sentence}");
     log::flush();
@@ -25,10 +25,10 @@ pub fn halt(sentence: &str) -> ! {
     std::process::exit(HALTED);
 }
 
-/// Ends the process in two seconds, whatever it does then. Call it before a last word to standard
-/// error: a pipe that nobody reads must not keep a daemon alive that has to end.
+/// Terminates the process in two seconds, whatever it is doing then. Call this before writing a
+/// final message to stderr, so that a full pipe cannot keep alive a daemon that must exit.
 pub fn end_soon() {
-    // SAFETY: plain system calls; the default of SIGALRM is the end of the process.
+    // SAFETY: these are plain system calls. The default action of SIGALRM terminates the process.
     unsafe {
         libc::signal(libc::SIGALRM, libc::SIG_DFL);
         libc::alarm(2);
@@ -48,7 +48,7 @@ mod tests {
 
     const ROLE: &str = "SURUS_TEST_END";
 
-    /// Not a test by itself: the daemon that ends.
+    /// Not a real test: the other tests run it as a subprocess that plays the exiting daemon.
     #[test]
     fn daemon() {
         match std::env::var(ROLE).as_deref() {
@@ -63,7 +63,8 @@ mod tests {
         }
     }
 
-    /// The service manager starts a daemon again unless its exit code says that this changes nothing.
+    /// The service manager restarts the daemon unless the exit code indicates that a restart will
+    /// not help.
     #[test]
     fn exit_code_tells_whether_another_start_may_help() {
         let code = |end: &str| {
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!((code("fence"), code("halt")), (Some(3), Some(78)));
     }
 
-    /// Nothing else says why PostgreSQL was stopped.
+    /// The log file is the only record of why PostgreSQL was stopped.
     #[test]
     fn the_reason_of_an_end_is_in_the_log() {
         let mut daemon = Command::new(std::env::current_exe().expect("a test has a file"));
@@ -85,7 +86,7 @@ mod tests {
         assert!(said.contains("this node stops"), "{said}");
     }
 
-    /// The other nodes would count on a daemon that does nothing any more.
+    /// Otherwise the other nodes would rely on a daemon that no longer does anything.
     #[test]
     fn a_last_word_that_is_not_read_keeps_no_daemon_alive() {
         let (_unread, mut full) = std::io::pipe().expect("a pipe");
