@@ -1,6 +1,6 @@
-//! Inbound connections: accepts, greets, reads. Unconfirmed ones cost little and cannot crowd out
-//! peers: they share a few slots, and addresses that this node dials have slots of their own
-//! (SEC-44).
+//! Accepts inbound peer connections, performs the handshake and reads from them. Unconfirmed
+//! connections are cheap and cannot crowd out peers: they share a few slots, while the addresses
+//! that this node connects to have separate slots (SEC-44).
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,17 +23,19 @@ use crate::log::rate_limit::Complaints;
 use crate::rest::server::connection_limit::network_of;
 use surus_pure::problem::Problem;
 
-/// Limit of inbound connections, handshakes included.
+/// Maximum number of inbound connections, including those still in the handshake.
 pub const INBOUND_MAX: usize = 64;
-/// Limit of those from strangers: not confirmed, and from an address that this node does not dial.
+/// Maximum number of inbound connections from unknown clients, meaning unconfirmed connections from
+/// an address that this node does not connect to.
 pub const STRANGERS_MAX: usize = 16;
-/// Limit of those from one address other than this host.
+/// Maximum number of unknown clients per non-loopback address.
 const STRANGERS_PER_ADDRESS_MAX: usize = 2;
-/// The same for one network of IPv6, in which all nodes that join may be.
+/// Maximum number of unknown clients per IPv6 network, which may contain all joining nodes.
 const STRANGERS_PER_NETWORK_MAX: usize = 8;
-/// Limit for a handshake while more than half of the strangers' slots are taken.
+/// Handshake timeout while more than half of the slots for unknown clients are in use.
 const HANDSHAKE_TIMEOUT_CROWDED: Duration = Duration::from_secs(1);
-/// Limit of connections from one node: it dials each name that we have, and a lost network leaves some behind.
+/// Maximum number of connections from one node. A node connects to each of this node's addresses,
+/// and a network outage leaves stale connections behind.
 const PER_NODE_MAX: usize = 8;
 
 /// One inbound connection.
@@ -41,14 +43,14 @@ struct Place {
     task: AbortHandle,
     from: SocketAddr,
     state: Arc<State>,
-    /// True when it comes from an address that this node dialled.
+    /// Whether the source is an address that this node has connected to.
     known: bool,
 }
 
-/// Identity of the other side, set by the connection's task.
+/// Identity of the peer, set by the connection's task.
 #[derive(Default)]
 struct State {
-    /// The raft id in its greeting; 0 before that.
+    /// The Raft ID in the peer's `Hello`, or 0 until the handshake is complete.
     greeted: AtomicU64,
     confirmed: Arc<AtomicBool>,
 }
@@ -58,19 +60,21 @@ impl Place {
         !self.known && !self.state.confirmed.load(Ordering::Relaxed)
     }
 
-    /// True before its greeting; one from a member's host may stay so as well.
+    /// Returns true until the handshake is complete. A connection from a member's host may never
+    /// complete it either.
     fn is_silent(&self) -> bool {
         self.state.greeted.load(Ordering::Relaxed) == 0
     }
 }
 
-/// Accepts until aborted; its connections end with it.
+/// Accepts connections until the task is aborted, which also closes all accepted connections.
 pub async fn keep(listener: TcpListener, mut rule: watch::Receiver<Access>, around: Surroundings) {
     let mut access = rule.borrow_and_update().clone();
     let mut tasks = JoinSet::new();
     let mut places: Vec<Place> = Vec::new();
     let mut complaints = Complaints::default();
-    // Apart from those: strangers cause them, and ten would hide this.
+    // A separate rate limiter, because unknown clients can trigger warnings, and ten of those would
+    // suppress this error.
     let mut errors = Complaints::default();
     loop {
         let accepted = tokio::select! {
@@ -78,7 +82,7 @@ pub async fn keep(listener: TcpListener, mut rule: watch::Receiver<Access>, arou
             Ok(()) = rule.changed() => {
                 let new = rule.borrow_and_update().clone();
                 if !new.covers(&access) {
-                    // Those who know the password of now are back at once.
+                    // Peers that know the current password reconnect immediately.
                     places.drain(..).for_each(|place| place.task.abort());
                 }
                 access = new;
@@ -128,13 +132,13 @@ fn handshake_limit(places: &[Place]) -> Duration {
     if strangers > STRANGERS_MAX / 2 { HANDSHAKE_TIMEOUT_CROWDED } else { HANDSHAKE_TIMEOUT }
 }
 
-/// Frees a slot for one more connection, by ending one that has not greeted; `Err` is the reason for a
-/// refusal.
+/// Frees a slot for a new connection, if necessary by closing one that has not completed its
+/// handshake. The error is the reason for refusing the new connection.
 fn make_room(places: &mut Vec<Place>, from: SocketAddr, known: bool) -> Result<(), Problem> {
     places.retain(|place| !place.task.is_finished());
     end_surplus(places);
     if !known {
-        // A listener on `*` names an IPv4 address as `::ffff:127.0.0.1`.
+        // A dual-stack listener reports an IPv4 address as `::ffff:127.0.0.1`.
         let address = from.ip().to_canonical();
         if !address.is_loopback() {
             bound_by_address(places, address)?;
@@ -144,8 +148,8 @@ fn make_room(places: &mut Vec<Place>, from: SocketAddr, known: bool) -> Result<(
     bound(places, INBOUND_MAX, |_| true, "peers")
 }
 
-/// Frees a slot among those of the strangers at this address, and in its network: a host of IPv6 may have another
-/// address for each connection.
+/// Frees a slot among the unknown clients at this address and in its network. An IPv6 host can use
+/// a different address for each connection.
 fn bound_by_address(places: &mut Vec<Place>, address: IpAddr) -> Result<(), Problem> {
     let at = |place: &Place| place.is_stranger().then(|| place.from.ip().to_canonical());
     let here = |place: &Place| at(place) == Some(address);
@@ -155,8 +159,8 @@ fn bound_by_address(places: &mut Vec<Place>, address: IpAddr) -> Result<(), Prob
     bound(places, STRANGERS_PER_NETWORK_MAX, near, "strangers of this network")
 }
 
-/// Ends the oldest connections of a node that has more than its share, and confirmed ones last: a
-/// peer that only greets in its name does not take its place.
+/// Closes the oldest connections of a node that exceeds its limit. Confirmed connections are closed
+/// last, so that an impostor that only claims the node's ID cannot displace it.
 fn end_surplus(places: &mut Vec<Place>) {
     let mut held: BTreeMap<u64, usize> = BTreeMap::new();
     for confirmed in [true, false] {
@@ -175,8 +179,8 @@ fn end_surplus(places: &mut Vec<Place>) {
     }
 }
 
-/// Keeps the connections that `counts` selects below `max`: ends the oldest that has not greeted,
-/// or refuses.
+/// Keeps the number of selected connections below `max` by closing the oldest one that has not
+/// completed its handshake. Returns an error if there is no such connection.
 fn bound(
     places: &mut Vec<Place>,
     max: usize,
@@ -219,11 +223,11 @@ async fn serve(
     None
 }
 
-/// Tells of a connection that came to nothing.
+/// Reports an inbound connection that was refused or failed its handshake.
 fn note(complaints: &mut Complaints, from: SocketAddr, failure: Failure, around: &Surroundings) {
     let (text, event) = match failure {
         Failure::Unreachable(_) => return,
-        // One that comes to us may be any process that knows the password.
+        // An inbound peer may be any process that knows the password.
         Failure::Refused(reason) | Failure::NoPeer(reason) | Failure::Copied(reason) => {
             let addr = from.to_string();
             (reason.to_string(), PeerEvent::Refused { addr, reason, is_partner: false })
@@ -239,7 +243,7 @@ fn note(complaints: &mut Complaints, from: SocketAddr, failure: Failure, around:
     if complaints.is_due(&text, Instant::now()) {
         warn!(%from, "refused a connection: {text}");
     }
-    // Dropped when the channel is full.
+    // The event is dropped if the channel is full.
     around.events.try_send(event).ok();
 }
 

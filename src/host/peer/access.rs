@@ -1,21 +1,23 @@
-//! Admission of connections: by a key derived from `raft.password`, by their address, or by what the log knows of
-//! keys and tokens.
+//! Admits peer connections by a key derived from `raft.password`, by their address, or by the node
+//! keys and join tokens in the Raft log.
 use std::net::IpAddr;
 
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::{Config, JoinToken, PeerAccess, Raft};
 use surus_pure::problem::{Problem, problem};
 
-/// Cost of Argon2id by SEC-13: 64 MiB, three passes.
+/// Argon2id cost parameters required by SEC-13: 64 MiB, three passes.
 const MEMORY_KIB: u32 = 64 * 1024;
 const PASSES: u32 = 3;
 const KEY_BYTES: usize = 32;
 
-/// The key of both proofs. Derived once per process, because that takes a tenth of a second.
+/// The key with which both sides prove the password. It is derived once per process, because
+/// derivation takes about 100 ms.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; KEY_BYTES]);
 
-/// The keys that a peer may prove: that of `raft.password`, then that of the password of before.
+/// The keys that a peer may authenticate with: that of `raft.password`, then that of the previous
+/// password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys(Vec<Key>);
 
@@ -44,10 +46,10 @@ impl std::fmt::Debug for Key {
 }
 
 impl Key {
-    /// Derives the key of a password in a scope (`namespace/scope`).
+    /// Derives the key for a password and a scope (`namespace/scope`).
     ///
     /// # Errors
-    /// Not enough memory.
+    /// Returns an error if there is not enough memory.
     pub fn stretch(password: &str, scope: &str) -> Result<Key, Problem> {
         let wrong = |e: argon2::Error| format!("raft.password cannot be stretched into a key: {e}");
         let params = argon2::Params::new(MEMORY_KIB, PASSES, 1, Some(KEY_BYTES)).map_err(wrong)?;
@@ -68,36 +70,38 @@ impl Key {
     }
 }
 
-/// Rule of admission. All but the first apply without `raft.password`. Under each of them the log lets in members by
-/// their keys, and others by tokens.
+/// The admission policy. All variants but the first apply when `raft.password` is not set. Under
+/// every policy, the Raft log also admits members by their keys and new nodes by join tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Peers that prove one of these keys.
+    /// Peers that prove knowledge of one of these keys.
     Key(Keys),
-    /// Processes of this host only.
+    /// Only processes on this host.
     Loopback,
     /// All peers: `raft.insecure`.
     Everybody,
-    /// Peers that the log lets in. With a token of our own also the members that it names, while we are not one.
+    /// Peers that the Raft log admits. While this node is joining with a token, also the members
+    /// that the token names.
     Members(Option<JoinToken>),
 }
 
-/// The proofs that are asked of a peer at one address.
+/// The authentication required from a peer at one address.
 #[derive(Clone, Debug, Default)]
 pub struct Demand {
-    /// The keys of which it may prove one; `None`: there is no password.
+    /// The accepted password keys, or `None` if no password is set.
     pub keys: Option<Keys>,
-    /// True where no password is asked for.
+    /// Whether the peer is admitted without a password.
     pub is_open: bool,
-    /// The token by which this node joins.
+    /// The token with which this node joins.
     pub token: Option<JoinToken>,
 }
 
 impl Access {
-    /// The rule that the configuration asks for; the node is still to join a cluster, or `is_inside`.
+    /// Returns the configured policy. `is_inside` is false while the node has yet to join a
+    /// cluster.
     ///
     /// # Errors
-    /// The key cannot be derived, or the token cannot be read.
+    /// Returns an error if the key cannot be derived or the token cannot be read.
     pub fn of(config: &Config, is_inside: bool) -> Result<Access, Problem> {
         let (raft, scope) = (&config.raft, &config.whole_scope());
         Ok(match (raft.access(), &raft.password) {
@@ -115,7 +119,7 @@ impl Access {
         })
     }
 
-    /// The token by which this node joins a cluster.
+    /// Returns the token with which this node joins a cluster.
     pub fn token(&self) -> Option<&JoinToken> {
         match self {
             Access::Members(token) => token.as_ref(),
@@ -123,7 +127,7 @@ impl Access {
         }
     }
 
-    /// True when every peer that `old` let in by its password is still let in.
+    /// Returns true if this policy still admits every peer that `old` admitted by password.
     pub(super) fn covers(&self, old: &Access) -> bool {
         match (self, old) {
             (Access::Key(new), Access::Key(old)) => old.0.iter().all(|key| new.0.contains(key)),
@@ -132,8 +136,8 @@ impl Access {
         }
     }
 
-    /// Admits a connection to or from this address to the handshake, and says what is asked for there; `Err` is the
-    /// sentence of the refusal.
+    /// Decides whether a connection to or from this address may start the handshake, and returns
+    /// the required authentication. The error is the reason for the refusal.
     pub fn admits(&self, ip: IpAddr, known: &KnownKeys) -> Result<Demand, Problem> {
         let is_open = match self {
             Access::Loopback => ip.to_canonical().is_loopback(),
@@ -167,7 +171,7 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// The rule of a node with these keys in its section `raft`.
+    /// Returns the policy of a node with these settings in its `raft` section.
     fn rule(keys: &str, is_inside: bool) -> Result<Access, Problem> {
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
@@ -177,7 +181,7 @@ mod tests {
         Access::of(&config, is_inside)
     }
 
-    /// Else a password could only be changed on all nodes at once.
+    /// Otherwise the password could only be changed on all nodes at the same time.
     #[test]
     fn the_password_of_before_counts_as_long_as_the_file_has_it() {
         let rule = rule("password: robin, password_previous: batman", true);
@@ -185,7 +189,7 @@ mod tests {
         assert_eq!(keys.all().len(), 2);
     }
 
-    /// Its file may be gone once the token is spent.
+    /// The token file may be deleted once the token has been used.
     #[test]
     fn a_member_needs_its_token_no_more() {
         assert!(rule("token_file: /absent", false).is_err());
@@ -216,7 +220,7 @@ mod tests {
         assert_eq!(open(Access::Everybody, "10.0.0.1"), Some(true));
     }
 
-    /// Connections of the others end.
+    /// Connections that the new policy does not cover are closed.
     #[test]
     fn a_new_rule_covers_an_old_one_that_lets_in_no_more() {
         let keys = |all: &[u8]| {

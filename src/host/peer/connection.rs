@@ -1,5 +1,5 @@
-//! A connection after its handshake: reads until it ends, writes queued frames, keeps both
-//! greetings current.
+//! Runs a peer connection after its handshake: reads until it closes, writes queued frames and
+//! keeps the `Hello` of both sides up to date.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,24 +19,24 @@ use crate::peer::frame::Frame;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Shared parts that a connection needs besides its socket.
+/// Shared state that a connection needs in addition to its socket.
 #[derive(Clone)]
 pub struct Surroundings {
-    /// Our own greeting; a change is sent on every live connection.
+    /// This node's `Hello`, keys and certificate. A change is sent on every open connection.
     pub own: watch::Receiver<Own>,
-    /// Whose key is whose; a live connection is judged by each change.
+    /// The keys of all members. Open connections are validated again after every change.
     pub known: watch::Receiver<KnownKeys>,
     /// Receives all events of the connection.
     pub events: mpsc::Sender<PeerEvent>,
-    /// Connections that this node dials, for challenges and their answers.
+    /// The outbound connections, on which challenges and their echoes are sent.
     pub routes: Routes,
-    /// Encrypts fresh connections.
+    /// TLS configuration for new connections.
     pub tls: Tls,
 }
 
 #[cfg(test)]
 impl Surroundings {
-    /// Those of the node 1, which has met no peer yet.
+    /// Returns the context of node 1, which has no peers yet.
     pub fn of_tests() -> Surroundings {
         let (keys, pki) = Default::default();
         let own = Own { hello: Hello::new("s", 1, "n1", "n1:1"), keys, pki };
@@ -49,7 +49,7 @@ impl Surroundings {
         }
     }
 
-    /// The same, with a connection to the peer 2 that has this queue.
+    /// Returns the test context with an outbound connection to peer 2 that uses this queue.
     pub fn with_peer(queue: &Arc<Queue>) -> Surroundings {
         queue.set_open(Some(2));
         let around = Surroundings::of_tests();
@@ -63,12 +63,12 @@ impl Surroundings {
     }
 }
 
-/// Interval of challenges on a connection that is not confirmed.
+/// Interval between challenges on an unconfirmed connection.
 const CHALLENGE_EVERY: Duration = Duration::from_millis(50);
-/// Shortest interval of answers to challenges: they share a queue with Raft messages.
+/// Minimum interval between echoes, because they share a queue with Raft messages.
 const ECHO_EVERY: Duration = Duration::from_millis(20);
 
-/// Confirmation of an accepted connection.
+/// Confirmation state of an inbound connection.
 pub struct Inbound {
     nonce: Vec<u8>,
     confirmed: Arc<AtomicBool>,
@@ -76,10 +76,10 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    /// A new challenge; `confirmed` is set once the peer has returned it.
+    /// Creates a challenge. `confirmed` is set once the peer has returned it.
     ///
     /// # Errors
-    /// The kernel gives no randomness.
+    /// Returns an error if the kernel provides no random bytes.
     pub fn new(confirmed: Arc<AtomicBool>) -> std::io::Result<Inbound> {
         Ok(Inbound { nonce: handshake::nonce()?, confirmed, echoed_at: None })
     }
@@ -89,12 +89,12 @@ impl Inbound {
     }
 }
 
-/// Runs a connection that we dialled until it ends; returns the reason, one sentence.
+/// Runs an outbound connection until it closes, and returns the reason.
 pub async fn run_dialled(live: Live, queue: Arc<Queue>, around: Surroundings) -> String {
     run(live, Some(queue), None, around).await
 }
 
-/// Runs an accepted connection until it ends; returns the reason, one sentence.
+/// Runs an inbound connection until it closes, and returns the reason.
 pub async fn run_accepted(live: Live, inbound: Inbound, around: Surroundings) -> String {
     run(live, None, Some(inbound), around).await
 }
@@ -114,7 +114,7 @@ async fn run(
     }
 }
 
-/// The other end, as it greeted last.
+/// The remote node, as of its latest `Hello`.
 struct Peer {
     hello: Hello,
     shown: Shown,
@@ -122,7 +122,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Whether the two nodes may still talk to each other, after either has changed.
+    /// Checks that the two nodes may still communicate after either of them has changed.
     fn check(&self, around: &mut Surroundings) -> Result<(), Problem> {
         let Own { hello, pki, .. } = around.own.borrow_and_update().clone();
         hello::check(&hello, &self.hello)?;
@@ -138,11 +138,12 @@ impl Peer {
         check_shown(&known, &self.hello, &self.shown)
     }
 
-    /// It greets anew: its state has changed, or its key.
+    /// Handles a new `Hello`, which the peer sends when its state or key has changed.
     fn greeted(&mut self, bytes: &[u8], around: &mut Surroundings) -> Result<(), Problem> {
         #[cfg(test)]
         crate::daemon::panics::tests::inject(bytes, "greeting");
-        // It has to fit into the next handshake as well, and every greeting is judged, told and kept.
+        // The `Hello` must also fit into the next handshake, and each one is validated, reported
+        // and stored.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
             return Err(problem!("its greeting has {} bytes", bytes.len()));
         }
@@ -192,7 +193,7 @@ async fn read(
     }
 }
 
-/// Returns when our own greeting has changed, or whose key is whose.
+/// Waits until this node's `Hello` or the known member keys change.
 async fn changed(around: &mut Surroundings) -> Result<(), Problem> {
     let changed = tokio::select! {
         changed = around.own.changed() => changed,
@@ -201,7 +202,8 @@ async fn changed(around: &mut Surroundings) -> Result<(), Problem> {
     changed.map_err(|_| "this node stops".into())
 }
 
-/// Turns a frame into an event; `None` for one that concerns the connection itself.
+/// Converts a frame to an event. Returns `None` for a frame that concerns only the connection
+/// itself.
 fn take(
     wire: Wire,
     peer: &mut Peer,
@@ -228,8 +230,8 @@ fn take(
     }
 }
 
-/// Returns a peer's challenge on the connections that this node dialled; or recognises its own one,
-/// which confirms the peer.
+/// Echoes a peer's challenge on the outbound connections, or recognizes the echo of this node's
+/// challenge, which confirms the peer.
 fn confirm(
     frame: Frame,
     peer: &Hello,
@@ -276,7 +278,7 @@ async fn write(
     }
 }
 
-/// Sends all queued frames with few system calls.
+/// Sends all queued frames with as few system calls as possible.
 async fn write_all(
     writer: &mut Writer,
     first: Wire,

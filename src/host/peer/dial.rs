@@ -1,4 +1,5 @@
-//! Outbound connections: one task per address, which dials, greets, sends, and dials again.
+//! Outbound peer connections. One task per address connects, performs the handshake, sends frames
+//! and reconnects.
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,9 +24,9 @@ use surus_pure::problem::problem;
 
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
-/// Limit for one address; a name may have several.
+/// Connect timeout for one IP address. A host name may resolve to several.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A connection that lived this long begins the back-off anew.
+/// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Names the connection in the log line of a panic.
@@ -34,19 +35,20 @@ const PANICKED: &str = "the connection was closed after an internal error";
 
 /// Parameters of the task for one address.
 pub struct Dial {
-    /// The address to dial; a name may have several.
+    /// The address to connect to. A host name may resolve to several IP addresses.
     pub addr: HostPort,
-    /// Frames to send there.
+    /// Frames to send to that address.
     pub queue: Arc<Queue>,
-    /// Told when the peer greets us: it has come back.
+    /// Notified when the peer connects to this node, which shows that it is reachable again.
     pub redial: Arc<Notify>,
-    /// Rule of admission, also for this direction.
+    /// The admission policy, which also applies to outbound connections.
     pub access: watch::Receiver<Access>,
-    /// Shared parts of all connections.
+    /// State shared by all connections.
     pub around: Surroundings,
 }
 
-/// Dials until `stop` is dropped. A connection that stands then ends with its `Down`.
+/// Keeps connecting until `stop` is dropped. A connection that is open at that time is closed with
+/// a `Down` event.
 pub async fn keep(dial: Dial, mut stop: oneshot::Receiver<()>) {
     let mut back_off = BACK_OFF_MIN;
     let mut last_trouble = Told::default();
@@ -83,7 +85,8 @@ fn longer(back_off: Duration) -> Duration {
     (back_off * 2).min(BACK_OFF_MAX)
 }
 
-/// Connects and greets. The name is resolved each time, as addresses may change.
+/// Connects and performs the handshake. The host name is resolved each time, because its addresses
+/// may change.
 async fn connect(dial: &Dial, access: &Access) -> Result<Live, Failure> {
     let HostPort { host, port } = &dial.addr;
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
@@ -109,7 +112,8 @@ async fn connect(dial: &Dial, access: &Access) -> Result<Live, Failure> {
     Err(Failure::Unreachable(trouble.into()))
 }
 
-/// Encrypts a connection; to a node before TLS a plain one is opened in its place.
+/// Starts TLS on a connection. If the peer's version predates TLS, opens a plain connection
+/// instead.
 async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result<Opened> {
     match dial.around.tls.connect(stream).await {
         Err(error) if tls::is_before_tls(&error) => {
@@ -121,7 +125,8 @@ async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result
     }
 }
 
-/// Runs a connection from `Up` to `Down`; `None` when the task is to stop. `access` is the rule by which it was made.
+/// Runs a connection from `Up` to `Down`. Returns `None` if the task should stop. `access` is the
+/// policy under which the connection was admitted.
 async fn serve(
     dial: &Dial,
     live: Live,
@@ -145,28 +150,29 @@ async fn serve(
     dial.queue.set_open(None);
     warn!(addr = %dial.addr, raft_id, "lost a peer: {why}");
     if dial.around.routes.is_open_to(raft_id) {
-        return go_on; // by another address, which would bring no second `Up`
+        return go_on; // still connected at another address, so no new `Up` would follow
     }
     let down = PeerEvent::Down { addr: dial.addr.clone(), raft_id };
     dial.around.events.send(down).await.ok()?;
     go_on
 }
 
-/// Returns when the rule no longer covers the one by which a connection was made.
+/// Waits until the policy no longer covers the one under which the connection was admitted.
 async fn is_revoked(mut rule: watch::Receiver<Access>, made_by: &Access) {
     let revoked = rule.wait_for(|now| !now.covers(made_by)).await.is_ok();
     if !revoked {
-        // This node stops, and ends its connections itself.
+        // This node is shutting down and closes its connections itself.
         std::future::pending::<()>().await;
     }
 }
 
-/// The reason that the log told last, and when.
+/// The most recently logged failure reason and its time.
 #[derive(Default)]
 struct Told(Option<(String, Instant)>);
 
 impl Told {
-    /// Another reason is told at once, a refusal that lasts once a minute: somebody has to look.
+    /// Returns true if the failure should be logged. A new reason is logged immediately. A
+    /// persistent refusal is repeated once a minute, because an operator must act.
     fn is_due(&mut self, text: String, is_refusal: bool) -> bool {
         let told = self.0.as_ref().filter(|(last, _)| *last == text);
         let is_due = told.is_none_or(|(_, at)| is_refusal && at.elapsed() >= REPEAT_AFTER);
@@ -177,7 +183,7 @@ impl Told {
     }
 }
 
-/// Reports a failure: every refusal as an event, and in the log only when it is due.
+/// Reports a failure. Every refusal becomes an event, while log lines are rate-limited.
 async fn complain(dial: &Dial, failure: Failure, last: &mut Told) {
     let is_partner = matches!(failure, Failure::Refused(_));
     let (text, event) = match failure {
@@ -208,8 +214,8 @@ async fn complain(dial: &Dial, failure: Failure, last: &mut Told) {
     dial.around.events.send(event).await.ok();
 }
 
-/// A random pause of half to all of `back_off`, so that nodes that start together do not dial in
-/// step.
+/// Returns a random delay between half of `back_off` and all of it, so that nodes that start
+/// together do not connect in lockstep.
 fn jittered(back_off: Duration) -> Duration {
     let mut bytes = [0u8; 4];
     rustix::rand::getrandom(&mut bytes[..], rustix::rand::GetRandomFlags::empty()).ok();
@@ -228,7 +234,8 @@ mod tests {
         assert!(drawn.iter().any(|d| *d != drawn[0]));
     }
 
-    /// The kernel asks again after ever longer pauses: a host that is back would be met a minute later.
+    /// The kernel retransmits SYNs at growing intervals, so a host that is back could take a minute
+    /// to be reached.
     #[tokio::test]
     async fn a_host_that_does_not_answer_is_given_up() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("it binds");
@@ -247,7 +254,7 @@ mod tests {
         assert!(matches!(met, Ok(Err(Failure::Unreachable(_)))), "its queue is full");
     }
 
-    /// One that was away for an hour would be dialled an hour later.
+    /// Otherwise a peer that was down for an hour would not be retried for another hour.
     #[test]
     fn an_address_is_dialled_again_within_two_seconds() {
         let pauses = std::iter::successors(Some(BACK_OFF_MIN), |last| Some(longer(*last)));

@@ -1,23 +1,24 @@
-//! Frames between nodes: one kind byte and a payload; and the check of a message before the consensus
-//! gets it.
+//! Defines the frames exchanged between nodes (one kind byte and a payload) and validates messages
+//! before they reach the consensus state machine.
 //!
-//! All input comes from the network, so every part is checked: raft-rs panics on some messages that
-//! parse, and treats others as commands that only the own process may give.
+//! All input comes from the network, so every part is validated. raft-rs panics on some well-formed
+//! messages and treats others as commands that only the local process may issue.
 use protobuf::Message as _;
 use raft::eraftpb::{Message, MessageType};
 use surus_pure::consensus::message::PeerMessage;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Largest frame on the wire, kind byte included: 8 MiB.
+/// Maximum size of a frame on the wire, including the kind byte: 8 MiB.
 pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Terms at or above this are not the result of elections.
+/// Upper bound on terms. Real elections cannot produce a term at or above this value.
 pub const TERM_MAX: u64 = 1 << 48;
-/// Entries in one message; raft-rs bounds them by bytes, this bounds what empty ones can cost.
+/// Maximum number of entries in one message. raft-rs limits only their total size, so this bounds
+/// the cost of empty entries.
 pub const ENTRIES_MAX: usize = 65_536;
-/// Longest message beside Raft's own, in bytes: a node's facts have a few thousand, and reading JSON takes the
-/// time that heartbeats need.
+/// Maximum size of a non-Raft message, in bytes. A node's facts take a few kilobytes, and parsing
+/// large JSON documents would delay heartbeats.
 pub const GOSSIP_BYTES_MAX: usize = 1024 * 1024;
-/// Longest `context` of a message (read index and the like).
+/// Maximum size of a message's `context` field, which is used for read index requests, for example.
 pub const CONTEXT_BYTES_MAX: usize = 64 * 1024;
 
 /// A payload for a peer, opaque to this layer.
@@ -25,26 +26,26 @@ pub const CONTEXT_BYTES_MAX: usize = 64 * 1024;
 pub enum Frame {
     /// Protobuf bytes of a `raft::eraftpb::Message`.
     Raft(Vec<u8>),
-    /// Gossip and the like: JSON in a shape that this layer does not know.
+    /// A non-Raft message such as gossip, as JSON whose schema this layer does not know.
     Peer(Vec<u8>),
-    /// Randomness that the other side returns on the connection which it dialled.
+    /// Random bytes that the peer must return on the connection that it opened.
     Challenge(Vec<u8>),
-    /// That randomness, returned.
+    /// The bytes of a challenge, returned to their sender.
     Echo(Vec<u8>),
 }
 
 impl Frame {
-    /// Bytes on the wire without the length.
+    /// Returns the size on the wire in bytes, excluding the length prefix.
     pub fn len(&self) -> usize {
         1 + self.payload().len()
     }
 
-    /// A frame is never empty: it has a kind.
+    /// Always returns false, because every frame has a kind byte.
     pub fn is_empty(&self) -> bool {
         false
     }
 
-    /// The bytes behind the kind.
+    /// Returns the bytes after the kind byte.
     pub fn payload(&self) -> &[u8] {
         match self {
             Frame::Raft(bytes)
@@ -55,7 +56,7 @@ impl Frame {
     }
 }
 
-/// Parses a Raft message from peer `from` to this node (`to`); refuses, with a sentence, those that
+/// Parses a Raft message from peer `from` to this node (`to`). Returns an error for a message that
 /// must not reach `RawNode::step`.
 pub fn check_raft_message(bytes: &[u8], from: u64, to: u64) -> Result<Message, Problem> {
     if bytes.len() > FRAME_BYTES_MAX {
@@ -70,7 +71,7 @@ pub fn check_raft_message(bytes: &[u8], from: u64, to: u64) -> Result<Message, P
     Ok(message)
 }
 
-/// Parses a message of peer `from` beside Raft's own.
+/// Parses a non-Raft message from peer `from`.
 pub fn check_peer_message(bytes: &[u8], from: u64) -> Result<PeerMessage, Problem> {
     #[cfg(test)]
     crate::daemon::panics::tests::inject(bytes, "message");
@@ -80,7 +81,8 @@ pub fn check_peer_message(bytes: &[u8], from: u64) -> Result<PeerMessage, Proble
     serde_json::from_slice(bytes).context(format_args!("a message from {from} cannot be read"))
 }
 
-/// Walks the top-level fields as numbers: an unknown type may parse, and reading it then panics.
+/// Validates the message type by scanning the raw top-level fields. A message of an unknown type
+/// may parse successfully, but reading its type then panics.
 fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
     use protobuf::wire_format::WireType;
     let mut stream = protobuf::CodedInputStream::from_bytes(bytes);
@@ -97,7 +99,8 @@ fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
     if is_from_the_network(kind) { Ok(()) } else { Err(problem!("has the type {kind}")) }
 }
 
-/// Types that a peer may send: known, and not a command of the own process.
+/// Returns true if a peer may send this message type: it must be known and must not be a local
+/// command.
 fn is_from_the_network(kind: u64) -> bool {
     use protobuf::ProtobufEnum;
     let known = i32::try_from(kind).ok().and_then(MessageType::from_i32);
@@ -127,7 +130,7 @@ fn check_terms(message: &Message, from: u64) -> Result<(), Problem> {
     if worst >= TERM_MAX {
         return Err(problem!("a Raft message from {from} claims the implausible term {worst}"));
     }
-    // Without a term raft-rs takes a message for its own; only forwarded ones may lack it.
+    // raft-rs treats a message without a term as local. Only forwarded messages may omit the term.
     let forwarded = matches!(
         message.get_msg_type(),
         MessageType::MsgPropose | MessageType::MsgReadIndex | MessageType::MsgTransferLeader

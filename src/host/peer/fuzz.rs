@@ -1,4 +1,5 @@
-//! Fuzz targets for the input of unknown peers: the bytes of a new connection, and tokens.
+//! Fuzz targets for input from unauthenticated peers: the bytes of a new connection, and join
+//! tokens.
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Shutdown};
 use std::os::fd::OwnedFd;
@@ -19,7 +20,7 @@ use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::config::{HostPort, JoinToken};
 
-/// More than a handshake has, and less than a socket holds.
+/// Larger than a handshake and smaller than a socket buffer.
 const BYTES_MAX: usize = 16 * 1024;
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
@@ -27,8 +28,9 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 });
 static TLS: LazyLock<Tls> = LazyLock::new(|| Tls::new().expect("the kernel gives randomness"));
 
-/// All that the other side sends on a new connection; the first byte says which side it is, and whether there is a
-/// password. With one no such peer is let in, as it cannot answer our nonce.
+/// Fuzzes everything that the peer sends on a new connection. The first byte selects the side and
+/// whether a password is set. With a password the peer must never be admitted, because it cannot
+/// respond to this node's nonce.
 pub fn handshake(bytes: &[u8]) {
     let Some((which, said)) = bytes.split_first() else { return };
     let [dials, has_password, is_plain] = [1u8, 2, 4].map(|bit| which & bit != 0);
@@ -54,13 +56,13 @@ pub fn handshake(bytes: &[u8]) {
     assert!(!(is_in && has_password), "without a proof of the password");
 }
 
-/// A connection on which all this was said, and nothing more comes.
+/// Returns a connection on which the peer has sent these bytes and then shut down its sending side.
 fn connected(said: &[u8]) -> io::Result<(TcpStream, UnixStream)> {
     let (ours, mut theirs) = UnixStream::pair()?;
     theirs.write_all(&said[..said.len().min(BYTES_MAX)])?;
     theirs.shutdown(Shutdown::Write)?;
     ours.set_nonblocking(true)?;
-    // Any stream socket does, and no port is used up.
+    // Any stream socket works, and a Unix socket uses no port.
     let ours = std::net::TcpStream::from(OwnedFd::from(ours));
     Ok((TcpStream::from_std(ours)?, theirs))
 }
@@ -73,12 +75,12 @@ async fn opened(stream: TcpStream, dials: bool, is_plain: bool) -> io::Result<Op
     }
 }
 
-/// A certificate, with the proof of its key.
+/// Fuzzes a certificate with the proof of possession of its key.
 pub fn certificate(bytes: &[u8]) {
     drop(Certificate::proved(bytes, End::Dialled, Some([5; 32])));
 }
 
-/// The text of a token, a token made of any parts, or what stands in a greeting as the proof of one.
+/// Fuzzes the text of a token, a token built from arbitrary parts, or the token proof in a `Hello`.
 pub fn join_token(bytes: &[u8]) {
     let Some((which, rest)) = bytes.split_first() else { return };
     let text = String::from_utf8_lossy(rest);

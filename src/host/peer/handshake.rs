@@ -1,18 +1,22 @@
-//! The first steps of every connection, inside of TLS: greet, prove, welcome.
+//! The handshake at the start of every peer connection, inside TLS: exchange `Hello`, authenticate,
+//! accept.
 //!
 //! ```text
-//! dialler   Hello    who I am, proofs of my keys and of the token by which I join, a nonce, whether I have a password
-//! acceptor  Hello    the same
-//! dialler   Proof    only when both have a password: HMAC-SHA-256 over both greetings and nonces
-//!                    and the value that binds them to the TLS session
-//! acceptor  Proof    only after a right one
-//! both      Certificate  only to a node that asks for one, from a node that has one
-//! both      Welcome  when the other has the key that the log names for its raft id; or, at any
-//!                    step, Refusal with the sentence that also stands in our own log
+//! dialer    Hello        identity, proofs of the node keys and of the join token, a nonce,
+//!                        and whether a password is set
+//! acceptor  Hello        the same
+//! dialer    Proof        only if both have a password: HMAC-SHA-256 over both Hellos, both
+//!                        nonces and the TLS channel binding
+//! acceptor  Proof        only after a valid Proof from the dialer
+//! both      Certificate  only from a node that has one to a node that requires one
+//! both      Welcome      if the peer has the key that the Raft log records for its Raft ID;
+//!                        or, at any step, Refusal with the reason that is also logged locally
 //! ```
-//! A node that joins by a token says nothing before TLS has shown the key of a member that the token names.
 //!
-//! The dialler proves first: an acceptor that answered without a proof would let any client try
+//! A node that joins with a token sends nothing until TLS has shown the key of a member that the
+//! token names.
+//!
+//! The dialer authenticates first. An acceptor that sent its proof first would let any client guess
 //! passwords offline (SEC-6).
 mod trust;
 
@@ -36,51 +40,51 @@ use super::wire::{Reader, Wire, Writer, split};
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for a whole handshake.
+/// Timeout for the complete handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a refused peer to read the reason.
+/// Time that a refused peer is given to read the reason.
 const PARTING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection whose handshake succeeded.
 pub struct Live {
-    /// The peer's greeting.
+    /// The peer's `Hello`.
     pub hello: Hello,
-    /// The keys that the peer has proved, among others.
+    /// The credentials that the peer has proved, including its keys.
     pub shown: Shown,
-    /// Covers the proofs that follow when a key changes.
+    /// The session to which later proofs are bound when a key changes.
     pub session: Session,
-    /// Receiving half; accepts frames of full size now.
+    /// The receiving half, which now accepts full-size frames.
     pub reader: Reader,
-    /// Sending half.
+    /// The sending half.
     pub writer: Writer,
-    /// This node's own greeting; the version that was sent counts as seen.
+    /// This node's `Hello` and keys. The version that was sent is marked as seen.
     pub own: watch::Receiver<Own>,
 }
 
-/// The first frame: a greeting and what the proofs need.
+/// The first frame: a `Hello` and the inputs for authentication.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Greeting {
     #[serde(flatten)]
     card: Card,
     nonce: Vec<u8>,
     password: bool,
-    /// Absent from nodes before TLS; those alone may talk in plain text.
+    /// Absent if the sender's version predates TLS. Only such nodes may use plain text.
     #[serde(default)]
     tls: bool,
-    /// True where the sender asks for a certificate.
+    /// Whether the sender requires a certificate.
     #[serde(default)]
     asks_certificate: bool,
-    /// Of the token by which the sender joins; absent from all others.
+    /// Proof of the sender's join token. Absent unless the sender is joining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<Proof>,
 }
 
-/// The part of a greeting that is sent again when it changes.
+/// The part of the first frame that is sent again whenever it changes.
 #[derive(Serialize, Deserialize)]
 pub struct Card {
     #[serde(flatten)]
     pub hello: Hello,
-    /// Absent from nodes of versions without keys.
+    /// Absent if the sender's version predates node keys.
     #[serde(default)]
     pub keys: Vec<Proof>,
 }
@@ -91,26 +95,28 @@ impl Card {
     }
 }
 
-/// The reason for which a handshake failed.
+/// The reason why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// One side refused the other; the sentence names the side and the reason.
+    /// One side refused the other. The message names the side and the reason.
     Refused(Problem),
-    /// No other node answered: no greeting came in time, or it was this node's own.
+    /// No other node responded: no `Hello` arrived in time, or it came from this node itself.
     NoPeer(Problem),
-    /// The node `by`, which proved the password, does not take us for the member that we say.
+    /// Node `by`, which proved the password, does not accept this node as the member that it claims
+    /// to be.
     TurnedAway { by: u64, reason: Problem },
-    /// The other side, which proved the password or a key, says that it is of a cluster that goes on in place of
-    /// ours. `member`: the one whose key it has proved, or that has signed the snapshot with which it began.
+    /// The peer, which proved the password or a key, claims to belong to a cluster that has
+    /// superseded this node's cluster. `member` is the member whose key it proved or that signed
+    /// the snapshot from which its cluster was started.
     LeftBehind { member: Option<u64>, reason: Problem },
-    /// Another node has our raft id, and has proved our key: one of the two machines was copied with its state
-    /// directory.
+    /// Another node has this node's Raft ID and has proved possession of its key. One of the two
+    /// machines was cloned together with its state directory.
     Copied(Problem),
-    /// There was no connection, no answer, or the connection broke.
+    /// The connection could not be opened, received no response, or was lost.
     Unreachable(Problem),
 }
 
-/// What this side brings into a handshake.
+/// The local inputs to a handshake.
 struct Side<'a> {
     end: End,
     own: Own,
@@ -118,7 +124,7 @@ struct Side<'a> {
     known: &'a watch::Receiver<KnownKeys>,
 }
 
-/// Carries out the handshake on a connection that `open` makes ready, in bounded time.
+/// Performs the handshake within `limit` on the connection that `open` establishes.
 pub async fn shake(
     open: impl Future<Output = io::Result<Opened>>,
     end: End,
@@ -143,7 +149,7 @@ pub async fn shake(
     Ok(Live { hello, shown, session, reader, writer, own })
 }
 
-/// The peer's greeting, and what it has proved.
+/// Runs the handshake steps. Returns the peer's `Hello` and its proved credentials.
 async fn converse(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -172,12 +178,13 @@ async fn converse(
         exchange_certificates(reader, writer, side, session, peer.asks_certificate).await?;
     let shown = Shown { certificate, ..shown };
     let hello = peer.card.hello;
-    // Only now: a peer that has proved nothing is told nothing about the members, and ends none.
+    // These checks come last, so that an unauthenticated peer learns nothing about the members and
+    // cannot make one exit.
     let own = &side.own.hello;
     let (of_cluster, admitted) =
         (hello::check_cluster(own, &hello), check_shown(&side.known.borrow(), &hello, &shown));
     let certified = side.own.pki.check(&side.known.borrow(), &hello, shown.certificate.as_ref());
-    // A token lets a node in, and does not speak for a cluster.
+    // A token admits a node, but does not authorize it to speak for a cluster.
     let signer = signer(side, &hello, &shown);
     let is_let_in = shown.is_trusted || admitted.is_ok() && shown.token.is_none();
     let is_believed = is_let_in || signer.is_some();
@@ -193,7 +200,7 @@ async fn converse(
     Ok((hello, shown))
 }
 
-/// Lets the node `by` in, and waits for its verdict on this one.
+/// Accepts node `by` and waits for it to accept or refuse this node.
 async fn exchange_welcomes(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -207,7 +214,8 @@ async fn exchange_welcomes(
     }
 }
 
-/// The dialler proves all its keys, the acceptor the one that both have.
+/// Exchanges the password proofs. The dialer proves all its keys, and the acceptor proves the key
+/// that both share.
 async fn exchange_proofs(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -229,7 +237,7 @@ async fn exchange_proofs(
     Ok(())
 }
 
-/// The key that the peer has proved.
+/// Receives the peer's proof and returns the key that it matches.
 async fn take_proof(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -248,7 +256,8 @@ async fn take_proof(
     Err(refuse(reader, writer, why).await)
 }
 
-/// Shows our certificate to a peer that asks for one, and takes the peer's if this node asks; `None`: there is none.
+/// Sends this node's certificate if the peer requires one, and receives the peer's certificate if
+/// this node requires one. Returns `None` if no certificate was received.
 async fn exchange_certificates(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -264,7 +273,8 @@ async fn exchange_certificates(
         return Ok(None);
     }
     reader.admit_certificate();
-    // A peer without one goes on to its verdict. Ours cannot be good then, so that frame is not missed.
+    // A peer without a certificate sends its verdict instead. This node will refuse it anyway, so
+    // that frame can be discarded.
     let Wire::Certificate(proof) = receive(reader).await? else { return Ok(None) };
     match Certificate::proved(&proof, end.other(), binding) {
         Ok(certificate) => Ok(Some(certificate)),
@@ -272,7 +282,8 @@ async fn exchange_certificates(
     }
 }
 
-/// Both greetings, as bytes and as a value; the dialler's comes first.
+/// Exchanges the first frames, the dialer's first. Returns both as bytes, and the peer's also in
+/// parsed form.
 async fn greet(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -302,7 +313,8 @@ async fn greet(
     Ok((Opening { greeting: bytes, nonce }, theirs, peer))
 }
 
-/// Sends the reason, and waits a moment so that it arrives before the connection ends.
+/// Sends the reason for a refusal and waits briefly, so that it arrives before the connection is
+/// closed.
 async fn refuse(reader: &mut Reader, writer: &mut Writer, why: Problem) -> Failure {
     if writer.send(&Wire::Refusal(why.to_string())).await.is_ok() {
         let parting =
@@ -336,11 +348,11 @@ fn broken(e: impl std::fmt::Display) -> Failure {
     Failure::Unreachable(problem!("the connection broke: {e}"))
 }
 
-/// Fresh random bytes.
+/// Generates a random nonce.
 pub(super) fn nonce() -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; NONCE_BYTES];
     let filled = getrandom(&mut bytes[..], GetRandomFlags::empty())?;
-    // getrandom(2) fills requests of up to 256 bytes whole.
+    // getrandom(2) always fills requests of up to 256 bytes completely.
     assert_eq!(filled, NONCE_BYTES, "the kernel gave too little randomness");
     Ok(bytes)
 }

@@ -1,4 +1,4 @@
-//! The greeting between nodes, the reasons to refuse one, and the proof of a password.
+//! The `Hello` message that nodes exchange, the compatibility checks on it, and the password proof.
 use std::cmp::Ordering;
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -11,54 +11,57 @@ use surus_pure::consensus::recovery::quorum_loss::first_id;
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 use surus_pure::problem::{Problem, problem};
 
-/// First word of every greeting.
+/// Magic string at the start of every `Hello`.
 pub const MAGIC: &str = "surus";
-/// Newest version of this protocol that is spoken here. Two nodes use the newest that both speak.
+/// Newest supported version of the peer protocol. Two nodes use the newest version that both
+/// support.
 pub const VERSION: u32 = 3;
-/// Oldest version that is still spoken: that of the release before, so that nodes can be upgraded one by one.
+/// Oldest supported version: that of the previous release, which allows rolling upgrades.
 const VERSION_OLDEST: u32 = 3;
-/// Bytes of a proof.
+/// Size of a proof in bytes.
 const PROOF_BYTES: usize = 32;
-/// Limit of proofs that are looked at: of `raft.password` and of the one before.
+/// Maximum number of proofs that are verified: one for `raft.password` and one for the previous
+/// password.
 const PROOFS_MAX: usize = 2;
-/// Bytes of randomness that each side puts into the password's proof.
+/// Size in bytes of the nonce that each side contributes to the password proof.
 pub const NONCE_BYTES: usize = 32;
 
-/// Identity and state of a node; the first message on every connection, repeated when it changes.
+/// A node's identity and state. This is the first message on every connection, and it is sent again
+/// when it changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
     /// Always [`MAGIC`].
     pub magic: String,
-    /// Newest version of the protocol that the node speaks.
+    /// Newest protocol version that the node supports.
     pub version: u32,
-    /// Oldest version that it speaks; `None`: no older one.
+    /// Oldest protocol version that the node supports, or `None` if it supports only `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_oldest: Option<u32>,
-    /// `namespace/scope`; nodes of different scopes refuse each other.
+    /// `namespace/scope`. Nodes with different scopes refuse each other.
     pub scope: String,
-    /// Id of its cluster; `None` until the node belongs to one.
+    /// ID of the node's cluster, or `None` until the node belongs to one.
     pub cluster_id: Option<String>,
-    /// Number of `surus recover` runs in the history of the cluster; 0 before the first and without
-    /// a cluster.
+    /// Number of `surus recover` runs in the history of the cluster. 0 if there were none or the
+    /// node has no cluster.
     pub cluster_epoch: u64,
-    /// The node's raft id, unique per state directory.
+    /// The node's Raft ID, which is unique per state directory.
     pub raft_id: u64,
     /// The node's configured name.
     pub name: String,
-    /// Address at which this node can be dialled, `host:port`.
+    /// Address at which other nodes can connect to this node, as `host:port`.
     pub raft_addr: String,
-    /// The consensus' own part of the greeting, as JSON that this layer does not read; null if
-    /// absent.
+    /// The consensus layer's part of the message, as JSON that this layer does not interpret. Null
+    /// if absent.
     #[serde(default)]
     pub state: Value,
-    /// Where the node began its cluster with a snapshot: the signature under the key of that file, which it
-    /// proves among its own.
+    /// If the node started its cluster from a snapshot, the signature on that snapshot's key. The
+    /// node proves that key along with its node keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voucher: Option<Voucher>,
 }
 
 impl Hello {
-    /// A greeting of this version, outside of any cluster.
+    /// Returns a `Hello` with the current protocol version and no cluster.
     pub fn new(scope: &str, raft_id: u64, name: &str, raft_addr: &str) -> Hello {
         Hello {
             magic: MAGIC.to_owned(),
@@ -76,8 +79,8 @@ impl Hello {
     }
 }
 
-/// Checks that two nodes may talk to each other, whichever clusters they belong to; `Err` is the
-/// sentence for both logs.
+/// Checks that two nodes may communicate, regardless of their clusters. The error is logged on both
+/// nodes.
 pub fn check(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if peer.magic != MAGIC {
         return Err(problem!("it speaks {}, and no protocol of Surus", clip(&peer.magic)));
@@ -95,12 +98,13 @@ pub fn check(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     Ok(())
 }
 
-/// True when a node has dialled itself, by another name of its host.
+/// Returns true if a node has connected to itself through another name of its host.
 pub fn is_itself(own: &Hello, peer: &Hello) -> bool {
     (peer.raft_id, &peer.name, &peer.raft_addr) == (own.raft_id, &own.name, &own.raft_addr)
 }
 
-/// Two nodes need a version in common (CON-20); else the older one is to be upgraded.
+/// Checks that two nodes have a protocol version in common (CON-20). Otherwise the older node must
+/// be upgraded.
 fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let oldest = |hello: &Hello| hello.version_oldest.unwrap_or(hello.version);
     let (older, newer) = if own.version < peer.version { (own, peer) } else { (peer, own) };
@@ -125,14 +129,16 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     ))
 }
 
-/// True when the peer's cluster goes on in place of ours, by the operator's word.
+/// Returns true if an operator's recovery or restore has superseded this node's cluster with the
+/// peer's.
 pub fn is_left_behind(own: &Hello, peer: &Hello) -> bool {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return false };
     first_id(ours) == first_id(theirs) && own.cluster_epoch < peer.cluster_epoch
 }
 
-/// The sentence for the log where a peer says that its cluster goes on in place of ours. `member`: whose key proves it;
-/// without one any process that knows the password can say so, and an operator must not act on it.
+/// Returns the log message for a peer that claims that its cluster has superseded this node's.
+/// `member` is the member whose key proves the claim. Without one, any process that knows the
+/// password could make the claim, so an operator must not act on it.
 pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
     match member {
         Some(_) => reason.to_string(),
@@ -142,8 +148,8 @@ pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
     }
 }
 
-/// Checks that two nodes are of one cluster, or one of them of none yet; `Err` is the sentence for
-/// both logs.
+/// Checks that two nodes belong to the same cluster, or that one of them has no cluster yet. The
+/// error is logged on both nodes.
 pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return Ok(()) };
     if first_id(ours) != first_id(theirs) {
@@ -171,18 +177,18 @@ pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     }
 }
 
-/// Text from a peer, escaped and cut to 100 characters for a log line.
+/// Escapes text from a peer and truncates it to 100 characters for logging.
 pub fn clip(text: &str) -> String {
     text.chars().take(100).flat_map(char::escape_debug).collect()
 }
 
-/// Text from a peer, escaped and cut to 500 characters for a log line.
+/// Escapes text from a peer and truncates it to 500 characters for logging.
 pub fn clip_long(text: &str) -> String {
     text.chars().take(500).flat_map(char::escape_debug).collect()
 }
 
-/// The end of a connection that proves the password; part of the proof, so that neither end can
-/// return that of the other.
+/// The side of a connection. It is included in each proof, so that neither side can reflect the
+/// other's proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Dialled,
@@ -198,36 +204,38 @@ impl End {
     }
 }
 
-/// One side of the exchange: its greeting's bytes as sent, and its nonce.
+/// One side's contribution to the exchange: its `Hello` as sent, and its nonce.
 #[derive(Clone, Debug)]
 pub struct Opening {
-    /// JSON of the greeting, as sent.
+    /// The JSON bytes of the `Hello`, as sent.
     pub greeting: Vec<u8>,
-    /// Its random bytes, [`NONCE_BYTES`] long.
+    /// The nonce, [`NONCE_BYTES`] long.
     pub nonce: Vec<u8>,
 }
 
-/// All that the proofs of one connection cover, so that they hold for no other.
+/// The transcript that the proofs of one connection cover, which makes them invalid on any other
+/// connection.
 #[derive(Clone, Debug)]
 pub struct Exchange {
     pub dialled: Opening,
     pub accepted: Opening,
-    /// The value that only the two ends of the TLS session know; `None` in plain text.
+    /// The TLS channel binding, known only to the two ends of the session. `None` for a plain-text
+    /// connection.
     pub binding: Option<[u8; 32]>,
 }
 
-/// The password's proof by the side `end`.
+/// Returns the password proof of side `end`.
 pub fn prove(key: &Key, end: End, exchange: &Exchange) -> Vec<u8> {
     mac(key, end, exchange).finalize().into_bytes().to_vec()
 }
 
-/// The first key of which `proofs` holds a proof by the side `end`.
+/// Returns the first key for which `proofs` contains a valid proof from side `end`.
 pub fn proved<'a>(keys: &'a Keys, end: End, exchange: &Exchange, proofs: &[u8]) -> Option<&'a Key> {
     let proofs = || proofs.chunks(PROOF_BYTES).take(PROOFS_MAX);
     keys.all().iter().find(|key| proofs().any(|proof| verify(key, end, exchange, proof)))
 }
 
-/// True when this is the proof of the side `end`; compared in constant time.
+/// Returns true if `proof` is the valid proof of side `end`. The comparison takes constant time.
 fn verify(key: &Key, end: End, exchange: &Exchange, proof: &[u8]) -> bool {
     mac(key, end, exchange).verify_slice(proof).is_ok()
 }

@@ -1,11 +1,12 @@
-//! The keys of a node, proved on every connection (SEC-10, SEC-11).
+//! Node keys, whose possession is proved on every connection (SEC-10, SEC-11).
 //!
-//! Both ends sign the value that only the two of one TLS session know (its exporter), so a proof
-//! holds for this connection alone. TLS itself could ask the dialler for its key, but nodes of the
-//! version before refuse such a session, and a cluster is upgraded node by node.
+//! Both ends sign the TLS channel binding (the exporter value), so a proof is valid only on that
+//! connection. TLS client authentication could do the same, but nodes of the previous version
+//! refuse such a session, and a cluster is upgraded one node at a time.
 //!
-//! A node also proves the keys that it had before: a member that was away when a key changed knows
-//! the old one. One that began a cluster anew with a snapshot proves the key of that file, too.
+//! A node also proves its earlier keys, because a member that was offline during a key rotation
+//! knows only the old key. A node that started a new cluster from a snapshot also proves that
+//! snapshot's key.
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -24,22 +25,23 @@ use surus_pure::consensus::recovery::quorum_loss::first_id;
 use surus_pure::consensus::recovery::snapshot_file::{SnapshotKey, Voucher};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Keys of one node that are proved and looked at: they must fit into a greeting.
+/// Maximum number of keys per node that are proved and verified. They must fit into a `Hello`.
 pub const KEYS_MAX: usize = 8;
 
-/// The keys of this node, the present one first; none: it greets as versions without keys do.
+/// This node's keys, the current one first. With no keys, the node introduces itself like a version
+/// without node keys.
 #[derive(Clone, Debug, Default)]
 pub struct OwnKeys {
     pairs: Arc<Vec<Ed25519KeyPair>>,
-    /// The present one, for TLS.
+    /// The current key, for TLS.
     shown: Option<Arc<CertifiedKey>>,
 }
 
 impl OwnKeys {
-    /// Of the newest [`KEYS_MAX`] of these.
+    /// Loads the newest [`KEYS_MAX`] of these keys.
     ///
     /// # Errors
-    /// One is no key.
+    /// Returns an error if a key is invalid.
     pub fn new(keys: &[PrivateKey]) -> Result<OwnKeys, Problem> {
         let pair = |key: &PrivateKey| Ed25519KeyPair::from_seed_unchecked(&key.0);
         let pairs: Result<Vec<_>, _> = keys.iter().take(KEYS_MAX).map(pair).collect();
@@ -49,19 +51,20 @@ impl OwnKeys {
         Ok(OwnKeys { pairs: Arc::new(pairs), shown })
     }
 
-    /// The key that proves the possession of this token's secret; the log names its public half.
+    /// Returns the key that proves possession of this token's secret. The Raft log records its
+    /// public key.
     ///
     /// # Errors
-    /// It cannot be used.
+    /// Returns an error if the derived key is unusable.
     pub fn of_token(token: &JoinToken) -> Result<OwnKeys, Problem> {
         let seed = Sha256::new().chain_update("surus join token").chain_update(token.secret);
         OwnKeys::new(&[PrivateKey(seed.finalize().into())])
     }
 
-    /// Draws a key for a snapshot of this cluster, and signs it by the present one.
+    /// Generates a key for a snapshot of this cluster and signs it with the current node key.
     ///
     /// # Errors
-    /// There is none, or the kernel gives no randomness.
+    /// Returns an error if this node has no key or the kernel provides no random bytes.
     pub fn draw_snapshot_key(&self, cluster_id: &str) -> Result<SnapshotKey, Problem> {
         let secret = PrivateKey::draw().context("no key can be drawn")?;
         let drawn = OwnKeys::new(std::slice::from_ref(&secret))?;
@@ -70,7 +73,7 @@ impl OwnKeys {
         Ok(SnapshotKey { secret: secret.0, voucher: Voucher { key, signature } })
     }
 
-    /// The present one, as the log names it.
+    /// Returns the current public key, as recorded in the Raft log.
     pub fn present(&self) -> Option<NodeKey> {
         self.pairs.first().map(public)
     }
@@ -84,19 +87,19 @@ fn public(pair: &Ed25519KeyPair) -> NodeKey {
     NodeKey(pair.public_key().as_ref().try_into().expect("an Ed25519 key has 32 bytes"))
 }
 
-/// True when the member with the key `by` has signed the key of a snapshot of this cluster.
+/// Returns true if the member with key `by` has signed this snapshot key for this cluster.
 pub(super) fn is_signed(voucher: &Voucher, cluster_id: &str, by: NodeKey) -> bool {
     let text = vouched(cluster_id, voucher.key);
     let signature = BASE64_STANDARD.decode(&voucher.signature).unwrap_or_default();
     UnparsedPublicKey::new(&ED25519, by.0).verify(&text, &signature).is_ok()
 }
 
-/// The text that is signed for the key of a snapshot.
+/// Returns the message that is signed for a snapshot key.
 fn vouched(cluster_id: &str, key: NodeKey) -> Vec<u8> {
     [first_id(cluster_id).as_bytes(), b" goes on with the key ", &key.0].concat()
 }
 
-/// This node as it greets.
+/// The identity that this node presents in a handshake.
 #[derive(Clone, Debug)]
 pub struct Own {
     pub hello: Hello,
@@ -104,39 +107,40 @@ pub struct Own {
     pub pki: Pki,
 }
 
-/// One key with the proof that the sender has its private half.
+/// A public key with a proof that the sender has the private key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Proof {
     key: NodeKey,
-    /// In base64.
+    /// The signature, in base64.
     signature: String,
 }
 
-/// The proofs of the other side besides its greeting.
+/// The credentials that a peer has proved in addition to its `Hello`.
 #[derive(Clone, Debug)]
 pub struct Shown {
-    /// Its keys, the present one first.
+    /// The peer's keys, the current one first.
     pub keys: Vec<NodeKey>,
-    /// The key of the token by which it joins; `None`: it has none.
+    /// The key of the peer's join token, or `None` if it has none.
     pub token: Option<NodeKey>,
-    /// True where the log does not have to let it in: it knows the password, or none is asked for.
+    /// Whether the peer is admitted regardless of the Raft log, because it knows the password or
+    /// none is required.
     pub is_trusted: bool,
-    /// Its certificate; `None`: it has none, or was not asked for one.
+    /// The peer's certificate, or `None` if it has none or none was required.
     pub certificate: Option<Certificate>,
 }
 
-/// One connection, as its proofs cover it.
+/// The connection parameters to which proofs are bound.
 #[derive(Clone, Copy, Debug)]
 pub struct Session {
-    /// The side of this node.
+    /// This node's side of the connection.
     pub end: End,
-    /// The value that only the two ends of the TLS session know; `None` in plain text, where no
-    /// key can be proved.
+    /// The TLS channel binding, known only to the two ends of the session. `None` for a plain-text
+    /// connection, on which no key can be proved.
     pub binding: Option<[u8; 32]>,
 }
 
 impl Session {
-    /// A proof of each of our keys.
+    /// Returns a proof for each of this node's keys.
     pub fn prove(&self, keys: &OwnKeys) -> Vec<Proof> {
         let Some(binding) = &self.binding else { return Vec::new() };
         let text = covered(self.end, binding);
@@ -147,10 +151,10 @@ impl Session {
         keys.pairs.iter().map(proof).collect()
     }
 
-    /// The keys that the other side has proved, its present one first.
+    /// Verifies the peer's proofs and returns its keys, the current one first.
     ///
     /// # Errors
-    /// It shows one that it does not have.
+    /// Returns an error if any proof is invalid.
     pub fn proved(&self, proofs: &[Proof]) -> Result<Vec<NodeKey>, Problem> {
         let wrong = || Problem::from("it shows a key that it does not have");
         if proofs.is_empty() {
@@ -167,7 +171,8 @@ impl Session {
     }
 }
 
-/// The text that the side `end` signs: neither side can return the other's signature.
+/// Returns the message that side `end` signs. It names the side, so that neither side can reflect
+/// the other's signature.
 fn covered(end: End, binding: &[u8; 32]) -> Vec<u8> {
     let side: &[u8] = match end {
         End::Dialled => b"surus node key dialled  ",

@@ -1,13 +1,14 @@
-//! Raft messages and gossip between nodes over TLS.
+//! Transports Raft messages and gossip between nodes over TLS.
 //!
-//! Every node dials every other and accepts from every other; it sends on the connections that it
-//! dialled, so that either direction works without the other. Nothing here blocks, and nothing is
-//! repeated: Raft and gossip tolerate loss.
+//! Every node connects to every other node and accepts connections from all of them. A node sends
+//! on its outbound connections, so each direction works independently of the other. Nothing here
+//! blocks and nothing is retransmitted, because Raft and gossip tolerate message loss.
 //!
-//! The password proves a member, not which one. So an accepted connection is *confirmed* only when
-//! it returned what we sent to the raft id that it greeted with, on a connection that we dialled
-//! (SEC-9). And the two ends know each other by the keys that the log names for their raft ids
-//! (SEC-11); a connection ends as soon as that is no longer so.
+//! The password authenticates a peer as a member, but not as a particular one. An inbound
+//! connection is therefore *confirmed* only after it has returned a challenge that this node sent,
+//! on an outbound connection, to the Raft ID claimed in the peer's `Hello` (SEC-9). In addition,
+//! both ends authenticate each other with the keys that the Raft log records for their Raft IDs
+//! (SEC-11). A connection is closed as soon as a key no longer matches.
 mod accept;
 mod access;
 mod connection;
@@ -55,37 +56,41 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::HostPort;
 use surus_pure::problem::Problem;
 
-/// Capacity of the channel of events; reading from peers waits while it is full.
+/// Capacity of the event channel. Reading from peers blocks while it is full.
 const EVENTS_MAX: usize = 1024;
 
 /// An event on the connections to other nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerEvent {
-    /// The connection that we dialled stands; frames to `addr` travel from now on.
+    /// An outbound connection is established, and frames to `addr` are delivered from now on.
     Up { addr: HostPort, hello: Hello },
-    /// A peer greeted on a connection that it dialled, or its greeting changed on any. May be
-    /// repeated.
+    /// A peer sent its `Hello` on an inbound connection, or its `Hello` changed on any connection.
+    /// This event may be repeated.
     Hello { hello: Hello, confirmed: bool },
-    /// `from` is the raft id that the sender greeted with. `confirmed`: the sender also answers at
-    /// the address that this node dials; otherwise it may be any process that knows the password. `token`: the key
-    /// of the one by which the sender joined, or wants to.
+    /// A frame from a peer. `from` is the Raft ID in the sender's `Hello`. `confirmed` is true if
+    /// the sender also responds at the address that this node connects to; otherwise it may be any
+    /// process that knows the password. `token` is the key of the join token with which the sender
+    /// joined or wants to join.
     Frame { from: u64, confirmed: bool, token: Option<NodeKey>, frame: Frame },
-    /// The last connection that we dialled to this node has ended; its queued frames are dropped. Two
-    /// addresses may lead to one node.
+    /// The last outbound connection to this node was closed, and its queued frames were dropped.
+    /// Several addresses may lead to the same node.
     Down { addr: HostPort, raft_id: u64 },
-    /// One side refused the connection, for this reason. `addr` is a target, or the address of an
-    /// inbound connection. `is_partner`: another node answers at that target.
+    /// One side refused the connection. `addr` is a target address or the source of an inbound
+    /// connection. `is_partner` is true if another node responds at that target.
     Refused { addr: String, reason: Problem, is_partner: bool },
-    /// The node `by`, which knows the password, does not take us for the member that we say we are.
+    /// Node `by`, which knows the password, does not accept this node as the member that it claims
+    /// to be.
     TurnedAway { by: u64, reason: Problem },
-    /// The node at the target `addr` says that it is of a cluster that goes on in place of ours. It knows the
-    /// password, or there is a `member`: the one whose key it has proved, or that has signed its snapshot.
+    /// The node at target `addr` claims to belong to a cluster that has superseded this node's
+    /// cluster. Either it knows the password, or `member` identifies the member whose key it has
+    /// proved or that signed its snapshot.
     LeftBehind { addr: HostPort, member: Option<u64>, reason: Problem },
-    /// Another node that we dialled has our raft id, and has proved our key.
+    /// Another node, reached on an outbound connection, has this node's Raft ID and has proved
+    /// possession of its key.
     Copied { reason: Problem },
 }
 
-/// All connections of this node. Dropping it ends them.
+/// All peer connections of this node. Dropping this value closes them.
 pub struct Peers {
     own: watch::Sender<Own>,
     known: watch::Sender<KnownKeys>,
@@ -99,8 +104,9 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Binds and begins to accept, on the current tokio runtime. Dialling begins with
-    /// [`Peers::set_targets`]. Without [`Peers::set_keys`] it greets as a version without keys.
+    /// Binds the listener and starts accepting connections on the current tokio runtime. Outbound
+    /// connections start with [`Peers::set_targets`]. Until [`Peers::set_keys`] is called, the node
+    /// introduces itself like a version without node keys.
     pub async fn spawn(
         bind: &HostPort,
         hello: Hello,
@@ -136,12 +142,13 @@ impl Peers {
         Ok((peers, received))
     }
 
-    /// Address it listens on; of use when the configured port was 0.
+    /// Returns the listening address, which is useful if the configured port was 0.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// Replaces our greeting: it is sent on live connections, and those that it forbids end.
+    /// Replaces this node's `Hello`. It is sent on open connections, and connections that are
+    /// incompatible with it are closed.
     pub fn set_hello(&self, hello: Hello) {
         self.own.send_if_modified(|own| {
             let changed = own.hello != hello;
@@ -150,24 +157,27 @@ impl Peers {
         });
     }
 
-    /// Replaces our keys: they are proved on live connections too, which go on.
+    /// Replaces this node's keys. Open connections stay open and receive proofs of the new keys.
     pub fn set_keys(&self, keys: OwnKeys) {
         keys.shown().into_iter().for_each(|key| self.tls.show(key));
         self.own.send_modify(|own| own.keys = keys);
     }
 
-    /// Replaces our certificate, which counts for new connections, and the authorities that we ask for: connections
-    /// end whose other end has shown nothing that they have signed.
+    /// Replaces this node's certificate, which applies to new connections, and the trusted
+    /// certificate authorities. Connections whose peer has no certificate from those authorities
+    /// are closed.
     pub fn set_pki(&self, pki: Pki) {
         self.own.send_modify(|own| own.pki = pki);
     }
 
-    /// The last second, counted from 1970, at which our certificate counts; `None`: there is none.
+    /// Returns the last second (Unix time) at which this node's certificate is valid, or `None` if
+    /// there is no certificate.
     pub fn certificate_ends_at(&self) -> Option<i64> {
         self.own.borrow().pki.ends_at()
     }
 
-    /// Replaces what the log says of keys: connections end whose other end has another one.
+    /// Replaces the member keys known from the Raft log. Connections whose peer has a different key
+    /// are closed.
     pub fn set_known_keys(&self, keys: KnownKeys) {
         self.known.send_if_modified(|known| {
             let changed = *known != keys;
@@ -176,30 +186,29 @@ impl Peers {
         });
     }
 
-    /// Replaces the rule of admission. Inbound connections that it may not let in any more end.
+    /// Replaces the admission policy. Inbound connections that it may no longer admit are closed.
     pub fn set_access(&self, access: Access) {
         self.access.send_replace(access);
     }
 
-    /// Replaces the addresses to dial; callable from any thread. Connections to other addresses
-    /// end, those to kept ones go on.
+    /// Replaces the addresses to connect to. Connections to removed addresses are closed, and the
+    /// rest stay open. Can be called from any thread.
     pub fn set_targets(&self, addrs: Vec<HostPort>) {
         self.routes.set(addrs, |addr| self.dial(addr));
     }
 
-    /// Puts a frame into the queue of `addr`. `false`: it is dropped, because that is no target,
-    /// there is no connection, the queue is full, or the frame is larger than
-    /// [`FRAME_BYTES_MAX`].
+    /// Queues a frame for `addr`. Returns `false` and drops the frame if `addr` is not a target,
+    /// there is no connection, the queue is full, or the frame is larger than [`FRAME_BYTES_MAX`].
     pub fn send(&self, addr: &HostPort, frame: Frame) -> bool {
         self.routes.send(addr, frame)
     }
 
-    /// True while a connection stands to the node at this address.
+    /// Returns true if a connection to the node at this address is open.
     pub fn is_open(&self, addr: &HostPort) -> bool {
         self.routes.is_open(addr)
     }
 
-    /// Puts a frame into the queues of all addresses at which this raft id answers.
+    /// Queues a frame for every address at which this Raft ID responds.
     pub fn send_to_id(&self, raft_id: u64, frame: &Frame) {
         self.routes.send_to_id(raft_id, frame);
     }
@@ -230,7 +239,7 @@ impl Drop for Peers {
     }
 }
 
-/// Sends small frames at once, and detects a vanished host within ten seconds.
+/// Sets TCP_NODELAY and enables keepalives, which detect a dead host within ten seconds.
 fn tune(stream: &TcpStream) {
     super::os::keepalive::enable(stream);
     if let Err(e) = sockopt::set_tcp_nodelay(stream, true) {
@@ -240,12 +249,12 @@ fn tune(stream: &TcpStream) {
 
 #[cfg(test)]
 impl Peers {
-    /// True for a member of which the log was said to know.
+    /// Returns true if the known keys include this member.
     pub fn knows(&self, id: u64) -> bool {
         self.known.borrow().is_member(id)
     }
 
-    /// True while this rule of admission counts.
+    /// Returns true if this admission policy is in effect.
     pub fn has_access(&self, access: &Access) -> bool {
         *self.access.borrow() == *access
     }
@@ -255,7 +264,7 @@ impl Peers {
 mod tests {
     use super::*;
 
-    /// A host that vanishes says nothing of it.
+    /// A host that loses power does not close its connections.
     #[tokio::test]
     async fn a_connection_without_an_answer_lasts_ten_seconds() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");

@@ -1,4 +1,4 @@
-//! Tests that a panic on a peer connection ends only that connection.
+//! Tests that a panic on a peer connection closes only that connection.
 use std::time::Duration;
 
 use super::*;
@@ -16,7 +16,7 @@ fn hello(id: u64) -> Hello {
     Hello::new("s", id, &format!("n{id}"), &format!("127.0.0.1:{id}"))
 }
 
-/// Waits until each of the conditions has held for an event, in any order.
+/// Waits until each condition has matched an event, in any order.
 async fn expect(events: &mut mpsc::Receiver<PeerEvent>, conditions: &[fn(&PeerEvent) -> bool]) {
     let mut open = conditions.to_vec();
     while !open.is_empty() {
@@ -38,7 +38,7 @@ fn panic_on_inbound_and_outbound_connection_leads_to_reconnect() {
             first.set_targets(vec![second_address]);
             second.set_targets(vec![first_address]);
             expect(&mut events, &[up, inbound]).await;
-            // A changed greeting is sent on both connections.
+            // A changed `Hello` is sent on both connections.
             second.set_hello(Hello { state: "panic-in-greeting".into(), ..hello(2) });
             expect(&mut events, &[down, up, inbound]).await;
         });

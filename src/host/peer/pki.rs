@@ -1,13 +1,17 @@
-//! Certificates of an authority of one's own, asked of nodes beside their keys (SEC-18).
+//! Certificates from a private certificate authority, required from peers in addition to their node
+//! keys (SEC-18).
 //!
-//! As without them, the log names the key of each member, and the password or a token lets others in. A certificate
-//! is asked for in addition, so an authority, or a stolen certificate, opens nothing by itself. Its key is not the
-//! node's: any authority can sign it, and each renewal may bring another. Both are proved by a signature of the value
-//! that only the two ends of one TLS session know.
+//! The Raft log still records each member's key, and the password or a token still admits new
+//! nodes. A certificate is an additional requirement, so neither an authority nor a stolen
+//! certificate grants access alone. The certificate's key is separate from the node key, so any
+//! authority can sign it and every renewal may replace it. Possession of both keys is proved by
+//! signing the TLS channel binding.
 //!
-//! A connection that stands is judged by the certificate that it began with, and survives its end.
+//! An open connection is validated against the certificate that it started with, and stays open
+//! after that certificate expires.
 //!
-//! Absent on purpose: lists of revoked certificates. A removed member is refused by its key, at once.
+//! Certificate revocation lists are deliberately not supported. A removed member is refused
+//! immediately by its node key.
 use std::path::Path;
 use std::sync::Arc;
 
@@ -34,7 +38,7 @@ const CERTFILE: &str = "raft.tls.certfile";
 const KEYFILE: &str = "raft.tls.keyfile";
 const CAFILE: &str = "raft.tls.cafile";
 
-/// One for each kind of key.
+/// One signature scheme per key type.
 const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::ECDSA_NISTP256_SHA256,
     SignatureScheme::ECDSA_NISTP384_SHA384,
@@ -42,40 +46,42 @@ const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::RSA_PSS_SHA256,
 ];
 
-/// Percent-encoded in the URI of a certificate, beside all that is not ASCII.
+/// ASCII characters that are percent-encoded in a certificate's URI. All non-ASCII characters are
+/// encoded too.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
-/// The certificate of this node, and the authorities that have to have signed those of the others.
+/// This node's certificate, and the authorities that must have signed the certificates of its
+/// peers.
 #[derive(Clone, Debug, Default)]
 pub struct Pki {
-    /// `None`: it shows none.
+    /// This node's certificate and key, or `None` if it presents none.
     own: Option<Arc<CertifiedKey>>,
-    /// The last second, counted from 1970, at which it and those that have signed it count.
+    /// The last second (Unix time) at which the whole certificate chain is valid.
     ends_at: Option<i64>,
-    /// `None`: it asks for none.
+    /// The trusted authorities, or `None` if this node requires no certificate.
     authorities: Option<Arc<dyn ClientCertVerifier>>,
     /// See [`Config::uri_prefix`].
     uri_prefix: String,
 }
 
-/// The reason for which files cannot be used.
+/// The reason why the TLS files are unusable.
 #[derive(Debug)]
 pub struct Flaw {
-    /// The key of the configuration that names the file.
+    /// The configuration key that names the file.
     pub key: &'static str,
-    /// The sentence, which names the key.
+    /// The error message, which includes the key.
     pub problem: Problem,
 }
 
-/// A certificate that the other side has shown, and whose key it has proved.
+/// A certificate that the peer has presented with a valid proof of possession of its key.
 #[derive(Clone, Debug)]
 pub struct Certificate {
-    /// Its own first, then those that have signed it.
+    /// The peer's certificate, followed by its issuer chain.
     chain: Vec<CertificateDer<'static>>,
     shown_at: UnixTime,
 }
 
-/// The form in which it is sent; both in base64.
+/// The wire format of a certificate proof. Both fields are in base64.
 #[derive(Serialize, Deserialize)]
 struct Proof {
     chain: Vec<String>,
@@ -83,10 +89,12 @@ struct Proof {
 }
 
 impl Pki {
-    /// By the files that `raft.tls` names, as they are now. One whose time is over is taken: see [`Pki::check_time`].
+    /// Loads the files named in `raft.tls`. An expired certificate is accepted: see
+    /// [`Pki::check_time`].
     ///
     /// # Errors
-    /// A file cannot be read, the key is not the certificate's, or the other nodes would refuse the certificate.
+    /// Returns an error if a file cannot be read, the key does not match the certificate, or other
+    /// nodes would refuse the certificate.
     pub fn of(config: &Config) -> Result<Pki, Flaw> {
         let Some(tls) = &config.raft.tls else { return Ok(Pki::default()) };
         let own = pair(tls)?;
@@ -105,7 +113,7 @@ impl Pki {
     fn check_own(&self, name: &str) -> Result<(), Problem> {
         let (chain, uri) = (self.chain(), self.uri(name));
         let bytes: usize = chain.iter().map(|one| one.len()).sum();
-        // In base64, beside a signature.
+        // The chain is sent in base64, together with a signature.
         if bytes * 4 / 3 > CERTIFICATE_BYTES_MAX - 2048 {
             return Err(
                 "it holds too much: leave only the certificates that lead to an authority".into()
@@ -124,10 +132,10 @@ impl Pki {
         }
     }
 
-    /// Checks that our own certificate counts at this time.
+    /// Checks that this node's certificate is valid at `now`.
     ///
     /// # Errors
-    /// Its time is over, or has not begun.
+    /// Returns an error if the certificate has expired or is not yet valid.
     pub fn check_time(&self, now: UnixTime) -> Result<(), Problem> {
         match self.own.as_ref().map(|_| self.vouch(self.chain(), now)) {
             Some(Err(error)) if is_of_time(&error) => Err(problem!(
@@ -139,21 +147,22 @@ impl Pki {
         }
     }
 
-    /// The last second, counted from 1970, at which our own certificate counts; `None`: there is none.
+    /// Returns the last second (Unix time) at which this node's certificate is valid, or `None` if
+    /// there is no certificate.
     pub fn ends_at(&self) -> Option<i64> {
         self.ends_at
     }
 
-    /// True when the other nodes need a certificate.
+    /// Returns true if peers must present a certificate.
     pub fn is_asking(&self) -> bool {
         self.authorities.is_some()
     }
 
-    /// Our certificate, with the proof that this node, the side `end`, has its key; `None`: it has none, or there is
-    /// no TLS session.
+    /// Returns this node's certificate with a proof that side `end` has its key. Returns `None` if
+    /// there is no certificate or no TLS session.
     ///
     /// # Errors
-    /// The key does not sign.
+    /// Returns an error if signing fails.
     pub fn prove(&self, end: End, binding: Option<[u8; 32]>) -> Result<Option<Vec<u8>>, Problem> {
         let Some((own, binding)) = self.own.as_ref().zip(binding) else { return Ok(None) };
         let signer = own.key.choose_scheme(&SCHEMES);
@@ -164,11 +173,13 @@ impl Pki {
         Ok(Some(serde_json::to_vec(&proof).expect("texts are plain JSON")))
     }
 
-    /// Judges the certificate of a node, if it needs one: it has to name the member that the log has under its raft
-    /// id, or what it greets as where the log has none.
+    /// Validates a peer's certificate if one is required. The certificate must identify the member
+    /// that the Raft log records for the peer's Raft ID, or the name in its `Hello` if there is no
+    /// such member.
     ///
     /// # Errors
-    /// It has none, or one that does not count. The sentence is for both logs.
+    /// Returns an error if the certificate is missing or invalid. The error is logged on both
+    /// nodes.
     pub fn check(
         &self,
         known: &KnownKeys,
@@ -209,7 +220,8 @@ impl Pki {
         format!("{}{name}", self.uri_prefix)
     }
 
-    /// Judges a chain by the authorities at this time; without any, its first certificate by the time alone.
+    /// Verifies a chain against the authorities at time `at`. Without authorities, checks only the
+    /// validity period of the first certificate.
     fn vouch(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
         let (own, others) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
         match &self.authorities {
@@ -220,10 +232,11 @@ impl Pki {
 }
 
 impl Certificate {
-    /// The certificate that the side `end` has shown.
+    /// Verifies the proof from side `end` and returns its certificate.
     ///
     /// # Errors
-    /// It cannot be read, or that side does not have its key.
+    /// Returns an error if the proof cannot be parsed or that side does not have the certificate's
+    /// key.
     pub fn proved(
         proof: &[u8],
         end: End,
@@ -244,8 +257,8 @@ impl Certificate {
     }
 }
 
-/// The text that the side `end` signs. It has the form of TLS 1.3 (RFC 8446, section 4.4.3), so that no signature of
-/// this key for anything else fits.
+/// Returns the message that side `end` signs. It follows the TLS 1.3 format (RFC 8446, section
+/// 4.4.3), so that no signature made with this key for another purpose is accepted.
 fn covered(end: End, binding: &[u8; 32]) -> Vec<u8> {
     let side: &[u8] = match end {
         End::Dialled => b"surus, certificate of the node that dialled\0",
@@ -254,21 +267,21 @@ fn covered(end: End, binding: &[u8; 32]) -> Vec<u8> {
     [&[b' '; 64][..], side, binding].concat()
 }
 
-/// True when the key of this certificate has signed the text.
+/// Returns true if `signature` is a valid signature of `text` by this certificate's key.
 fn has_signed(certificate: &CertificateDer<'_>, text: &[u8], signature: &[u8]) -> bool {
     let Ok((_, read)) = X509Certificate::from_der(certificate) else { return false };
     let key = read.public_key();
     let bits: &[u8] = &key.subject_public_key.data;
     let all = default_provider().signature_verification_algorithms.mapping;
     let usable = all.iter().filter(|(scheme, _)| SCHEMES.contains(scheme));
-    // The first of a scheme is for the kind of key that TLS 1.3 means by it.
+    // The first algorithm of a scheme is the one for the key type that TLS 1.3 assigns to it.
     usable.filter_map(|(_, algorithms)| algorithms.first()).any(|algorithm| {
         let is_of_kind = *public_key_to_spki(&algorithm.public_key_alg_id(), bits) == *key.raw;
         is_of_kind && algorithm.verify_signature(bits, text, signature).is_ok()
     })
 }
 
-/// True when the certificate has this URI among its names.
+/// Returns true if this URI is among the certificate's subject alternative names.
 fn has_uri(certificate: &CertificateDer<'_>, uri: &str) -> bool {
     let Ok((_, read)) = X509Certificate::from_der(certificate) else { return false };
     let Ok(Some(names)) = read.subject_alternative_name() else { return false };
@@ -289,7 +302,7 @@ fn pair(tls: &RaftTls) -> Result<CertifiedKey, Flaw> {
     let password = keyfile_password.as_ref();
     let files = Files { section: "raft.tls", certfile, keyfile, password };
     let key = if keyfile == certfile { CERTFILE } else { KEYFILE };
-    // Before the two together, so that the error has its place.
+    // Load the key separately first, so that an error names the right configuration key.
     files.private_key().map_err(|problem| Flaw { key, problem })?;
     files.read(&default_provider()).map_err(|problem| Flaw { key: CERTFILE, problem })
 }
@@ -312,7 +325,7 @@ fn is_of_time(error: &Error) -> bool {
     )
 }
 
-/// The reason for which a certificate does not count.
+/// Returns the reason why a certificate is not valid.
 fn reason(error: &Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
     match error {

@@ -1,7 +1,7 @@
-//! Frames that wait to be sent to one address: bounded, and a refused frame is reported.
+//! A bounded queue of frames for one address. The caller learns when a frame is refused.
 //!
-//! Raft repeats lost messages, and newer gossip replaces older; so a full queue drops the oldest
-//! gossip first, and refuses the newest frame when it holds none.
+//! Raft retransmits lost messages, and newer gossip supersedes older gossip. A full queue therefore
+//! drops the oldest gossip first, and refuses the new frame if it contains no gossip.
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 
-/// Frames that may wait for one address.
+/// Maximum number of queued frames per address.
 pub const FRAMES_MAX: usize = 1024;
-/// Bytes that may wait for one address: four of the largest frames.
+/// Maximum number of queued bytes per address: four frames of the maximum size.
 pub const BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
 /// One address's outgoing frames.
@@ -23,7 +23,7 @@ pub struct Queue {
 
 #[derive(Default)]
 struct Inner {
-    /// The raft id of the peer at the other end, while a connection stands.
+    /// The peer's Raft ID while a connection is open.
     open_to: Option<u64>,
     bytes: usize,
     frames: VecDeque<Frame>,
@@ -44,8 +44,8 @@ impl Inner {
 }
 
 impl Queue {
-    /// Queues a frame; `false` when it is too large, there is no connection, or the queue is full
-    /// of Raft messages.
+    /// Queues a frame. Returns `false` if the frame is too large, there is no connection, or the
+    /// queue is full of Raft messages.
     pub fn push(&self, frame: Frame) -> bool {
         let mut inner = self.lock();
         if inner.open_to.is_none() || frame.len() > FRAME_BYTES_MAX {
@@ -63,19 +63,19 @@ impl Queue {
         true
     }
 
-    /// Opens the queue for a connection to this raft id, or closes it (`None`); waiting frames are
-    /// dropped either way.
+    /// Opens the queue for a connection to this Raft ID, or closes it (`None`). Queued frames are
+    /// dropped in both cases.
     pub fn set_open(&self, open_to: Option<u64>) {
         let mut inner = self.lock();
         *inner = Inner { open_to, ..Inner::default() };
     }
 
-    /// The raft id of the peer at the other end, while a connection stands.
+    /// Returns the peer's Raft ID while a connection is open.
     pub fn open_to(&self) -> Option<u64> {
         self.lock().open_to
     }
 
-    /// The next frame; waits for one. Safe to drop while waiting.
+    /// Waits for the next frame. This method is cancellation safe.
     pub async fn next(&self) -> Frame {
         loop {
             if let Some(frame) = self.try_next() {
@@ -85,7 +85,7 @@ impl Queue {
         }
     }
 
-    /// The next frame if one waits.
+    /// Returns the next frame if one is queued.
     pub fn try_next(&self) -> Option<Frame> {
         let mut inner = self.lock();
         let frame = inner.frames.pop_front()?;

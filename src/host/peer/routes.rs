@@ -1,5 +1,5 @@
-//! Addresses that this node dials: one queue each, found by address or by the raft id that greeted
-//! there.
+//! The addresses that this node connects to. Each has a queue, which can be looked up by address or
+//! by the peer's Raft ID.
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,30 +10,30 @@ use super::queue::Queue;
 use crate::peer::frame::Frame;
 use surus_pure::config::HostPort;
 
-/// One address that is dialled.
+/// One address that this node connects to.
 pub struct Target {
-    /// Frames to send there.
+    /// Frames to send to that address.
     pub queue: Arc<Queue>,
-    /// Ends the pause before the next attempt to connect.
+    /// Interrupts the backoff before the next connection attempt.
     pub redial: Arc<Notify>,
-    /// Dropped to end the dialling.
+    /// Dropping this stops the connection task.
     pub _stop: oneshot::Sender<()>,
 }
 
 #[derive(Default)]
 struct Inner {
     targets: BTreeMap<String, Target>,
-    /// Addresses to which a connection was opened: their inbound connections have slots of their
-    /// own.
+    /// IP addresses to which a connection has been opened. Inbound connections from them use
+    /// separate slots.
     dialled: BTreeSet<IpAddr>,
 }
 
-/// Shared by all connections of a node.
+/// The routing table, shared by all connections of a node.
 #[derive(Clone, Default)]
 pub struct Routes(Arc<Mutex<Inner>>);
 
 impl Routes {
-    /// Keeps the targets of these addresses and adds what is missing.
+    /// Sets the target addresses: keeps existing targets, adds missing ones and removes the rest.
     pub fn set(&self, addrs: Vec<HostPort>, dial: impl Fn(HostPort) -> Target) {
         let targets = &mut self.lock().targets;
         targets.retain(|key, _| addrs.iter().any(|addr| addr.to_string() == *key));
@@ -42,19 +42,19 @@ impl Routes {
         }
     }
 
-    /// Puts a frame into the queue of an address.
+    /// Queues a frame for an address.
     pub fn send(&self, addr: &HostPort, frame: Frame) -> bool {
         self.lock().targets.get(&addr.to_string()).is_some_and(|target| target.queue.push(frame))
     }
 
-    /// True while a connection stands to the node at this address.
+    /// Returns true if a connection to the node at this address is open.
     pub fn is_open(&self, addr: &HostPort) -> bool {
         let inner = self.lock();
         let target = inner.targets.get(&addr.to_string());
         target.is_some_and(|target| target.queue.open_to().is_some())
     }
 
-    /// Sends a frame on every connection that we dialled and that this raft id greeted on.
+    /// Sends a frame on every outbound connection to this Raft ID.
     pub fn send_to_id(&self, id: u64, frame: &Frame) {
         let inner = self.lock();
         for target in inner.targets.values().filter(|t| t.queue.open_to() == Some(id)) {
@@ -62,12 +62,13 @@ impl Routes {
         }
     }
 
-    /// True while a connection that we dialled stands to this raft id.
+    /// Returns true if an outbound connection to this Raft ID is open.
     pub fn is_open_to(&self, id: u64) -> bool {
         self.lock().targets.values().any(|target| target.queue.open_to() == Some(id))
     }
 
-    /// The node of this address greeted us: it runs, so it is dialled at once where it is a target.
+    /// Reconnects immediately to `addr` if it is a target. Called when that node has connected to
+    /// this one and is therefore running.
     pub fn greeted_from(&self, addr: &str) {
         if let Some(target) = self.lock().targets.get(addr) {
             target.redial.notify_one();
@@ -82,7 +83,7 @@ impl Routes {
         self.lock().dialled.contains(&ip.to_canonical())
     }
 
-    /// Ends all dialling.
+    /// Stops all outbound connections.
     pub fn clear(&self) {
         self.lock().targets.clear();
     }
@@ -96,7 +97,8 @@ impl Routes {
 mod tests {
     use super::*;
 
-    /// A listener on `*` names an IPv4 address in the form of IPv6: members would be strangers.
+    /// A dual-stack listener reports IPv4 addresses in IPv6 form, which must not turn members into
+    /// unknown clients.
     #[test]
     fn an_address_is_dialled_in_either_form() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");

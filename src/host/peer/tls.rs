@@ -1,12 +1,14 @@
 //! TLS 1.3 between nodes (SEC-7, SEC-10).
 //!
-//! The node that was dialled shows its own key bare (RFC 7250). Only a node that joins by a token goes by
-//! that: both sides prove `raft.password` and their nodes' own keys over a value that only the two ends of one
-//! session know (its exporter, as in RFC 9266). A process between two nodes has two sessions, so no
-//! proof of the one fits the other.
+//! The accepting node presents its node key as a raw public key (RFC 7250). Only a node that joins
+//! with a token relies on it. Otherwise, both sides prove `raft.password` and their node keys over
+//! the channel binding, a value that only the two ends of one session know (the exporter, as in RFC
+//! 9266). A man in the middle has two separate sessions, so a proof from one is invalid in the
+//! other.
 //!
-//! Nodes before TLS hang up on it, and are then dialled in plain text. That is no way to push two others
-//! back to plain text: the proof also covers the greetings, which tell who speaks TLS.
+//! Nodes that predate TLS close the connection and are then contacted in plain text. This cannot be
+//! used to downgrade two TLS-capable nodes, because the proof also covers both `Hello` messages,
+//! which state whether the sender supports TLS.
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -28,26 +30,29 @@ use tokio_util::either::Either;
 use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::membership::node_key::NodeKey;
 
-/// Name of this protocol in a TLS handshake.
+/// ALPN name of the peer protocol.
 const ALPN: &[u8] = b"surus/2";
-/// Label of the value that a proof covers.
+/// Exporter label of the channel binding that proofs cover.
 const EXPORTER: &[u8] = b"EXPORTER-surus-raft";
-/// First byte of every TLS connection. A greeting in plain text begins with 0, as it is short.
+/// First byte of every TLS connection. A plain-text `Hello` starts with 0, the high byte of its
+/// length.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// DER before the 32 bytes of an Ed25519 key: public (RFC 8410), and private (in PKCS #8).
+/// DER prefixes of a 32-byte Ed25519 key: public (RFC 8410) and private (PKCS #8).
 const PUBLIC: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
 const PRIVATE: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// An encrypted stream, or a plain one to a node before TLS.
+/// An encrypted stream, or a plain stream to a node that predates TLS.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// A connection before its greetings.
+/// A connection before the `Hello` exchange.
 pub struct Opened {
     pub stream: Stream,
-    /// The value that only the two ends of its TLS session know; `None` in plain text.
+    /// The TLS channel binding, known only to the two ends of the session. `None` for a plain-text
+    /// connection.
     pub binding: Option<[u8; 32]>,
-    /// The key that the node showed which was dialled; `None`: it shows none, or dialled us.
+    /// The key that the accepting node presented. `None` if it presented none or the connection is
+    /// inbound.
     pub shown: Option<NodeKey>,
 }
 
@@ -57,7 +62,7 @@ impl Opened {
     }
 }
 
-/// Both directions of TLS, with this node's key.
+/// TLS for inbound and outbound connections, with this node's key.
 #[derive(Clone)]
 pub struct Tls {
     own: Arc<OwnKey>,
@@ -66,10 +71,10 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Draws a key, which counts until [`Tls::show`].
+    /// Generates a temporary key that is used until [`Tls::show`] is called.
     ///
     /// # Errors
-    /// The kernel gives no randomness.
+    /// Returns an error if the kernel provides no random bytes.
     pub fn new() -> io::Result<Tls> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let drawn = certified(&PrivateKey::draw()?).map_err(io::Error::other)?;
@@ -79,15 +84,15 @@ impl Tls {
         Ok(Tls { own, acceptor: Arc::new(server).into(), connector: Arc::new(client).into() })
     }
 
-    /// Shows this key on connections that are accepted from now on.
+    /// Presents this key on all connections accepted from now on.
     pub fn show(&self, key: Arc<CertifiedKey>) {
         *self.own.0.write().unwrap_or_else(PoisonError::into_inner) = key;
     }
 
-    /// Encrypts a connection that this node dialled.
+    /// Starts TLS on an outbound connection.
     ///
     /// # Errors
-    /// See [`is_before_tls`] for those of a node that does not speak TLS.
+    /// Use [`is_before_tls`] to recognize the errors from a node that does not support TLS.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Opened> {
         let name = ServerName::try_from("surus").expect("a name of letters");
         let stream = self.connector.connect(name, stream).await?;
@@ -97,7 +102,7 @@ impl Tls {
         Ok(Opened { stream: Either::Right(stream.into()), binding, shown })
     }
 
-    /// Encrypts a connection that this node accepted, if the dialler begins with TLS.
+    /// Starts TLS on an inbound connection if the peer begins with a TLS handshake.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Opened> {
         let mut first = [0];
         stream.peek(&mut first).await?;
@@ -111,10 +116,10 @@ impl Tls {
     }
 }
 
-/// A node's key as TLS shows it.
+/// Converts a node key to the form that TLS presents.
 ///
 /// # Errors
-/// It is no key.
+/// Returns an error if the key is invalid.
 pub fn certified(key: &PrivateKey) -> Result<Arc<CertifiedKey>, Error> {
     let key = PrivatePkcs8KeyDer::from([&PRIVATE[..], &key.0].concat());
     let key = rustls::crypto::ring::sign::any_eddsa_type(&key)?;
@@ -127,7 +132,7 @@ fn public(shown: &CertificateDer) -> Option<NodeKey> {
     Some(NodeKey(shown.strip_prefix(&PUBLIC)?.try_into().ok()?))
 }
 
-/// The key that this node shows.
+/// The key that this node presents.
 #[derive(Debug)]
 struct OwnKey(RwLock<Arc<CertifiedKey>>);
 
@@ -141,7 +146,8 @@ impl ResolvesServerCert for OwnKey {
     }
 }
 
-/// True when the other side hung up on the first message, as nodes before TLS do.
+/// Returns true if the peer closed the connection after the first message, as nodes that predate
+/// TLS do.
 pub fn is_before_tls(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
@@ -169,7 +175,8 @@ fn client(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// Takes every key that signs the session: the handshake judges the other side.
+/// Accepts any key that signs the session. The peer handshake authenticates the other side
+/// afterwards.
 #[derive(Debug)]
 struct EveryKey(Arc<CryptoProvider>);
 
@@ -220,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    /// A node that joins by a token goes by the key that it is shown.
+    /// A node that joins with a token relies on the presented key.
     #[tokio::test]
     async fn a_key_is_shown_only_with_its_private_half() {
         let key = |seed| certified(&PrivateKey([seed; 32])).expect("a key");

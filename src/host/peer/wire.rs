@@ -1,4 +1,5 @@
-//! The framed connection: length, one kind byte, payload. Used by the handshake and after it.
+//! Framing for peer connections, during and after the handshake: a length, one kind byte and a
+//! payload.
 use std::io;
 
 use futures_util::{SinkExt, StreamExt};
@@ -10,33 +11,35 @@ use super::tls::Stream;
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 use surus_pure::problem::{Problem, problem};
 
-/// Largest frame of a handshake, in bytes; bounds the memory that an unknown peer can claim
-/// (SEC-44).
+/// Maximum size of a handshake frame, in bytes. It bounds the memory that an unauthenticated peer
+/// can use (SEC-44).
 pub const HANDSHAKE_BYTES_MAX: usize = 4 * 1024;
-/// Largest frame with a certificate; only nodes that ask for one take it.
+/// Maximum size of a certificate frame. Only nodes that require a certificate accept one.
 pub const CERTIFICATE_BYTES_MAX: usize = 16 * 1024;
 
-/// All kinds of frames.
+/// A frame of any kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wire {
-    /// JSON: a greeting in the handshake, a [`Hello`](super::Hello) afterwards.
+    /// JSON: the first frame of the handshake, or a later update of the [`Hello`](super::Hello).
     Hello(Vec<u8>),
     Proof(Vec<u8>),
     Welcome,
-    /// Reason for ending the connection, one sentence.
+    /// The reason for closing the connection.
     Refusal(String),
     Payload(Frame),
-    /// JSON: a certificate, and the proof of its key. Only for a node that asks for it.
+    /// JSON: a certificate and the proof of possession of its key. Sent only to a node that
+    /// requires it.
     Certificate(Vec<u8>),
 }
 
-/// The receiving half. `next` may be dropped while waiting.
+/// The receiving half. `next` is cancellation safe.
 pub struct Reader(FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>);
 
 /// The sending half.
 pub struct Writer(FramedWrite<WriteHalf<Stream>, LengthDelimitedCodec>);
 
-/// Splits a fresh connection; small frames only until [`Reader::admit_large`].
+/// Splits a new connection. The reader accepts only small frames until [`Reader::admit_large`] is
+/// called.
 pub fn split(stream: Stream) -> (Reader, Writer) {
     let (read, write) = tokio::io::split(stream);
     let codec = |max| LengthDelimitedCodec::builder().max_frame_length(max).new_codec();
@@ -45,7 +48,7 @@ pub fn split(stream: Stream) -> (Reader, Writer) {
 }
 
 impl Reader {
-    /// The next frame; `Err` is a sentence, also for the end of the connection.
+    /// Returns the next frame. A closed connection is also reported as an error.
     pub async fn next(&mut self) -> Result<Wire, Problem> {
         match self.0.next().await {
             Some(Ok(bytes)) => parse(bytes),
@@ -56,25 +59,25 @@ impl Reader {
         }
     }
 
-    /// Accepts a certificate as the next frame.
+    /// Raises the size limit so that the next frame can be a certificate.
     pub fn admit_certificate(&mut self) {
         self.0.decoder_mut().set_max_frame_length(CERTIFICATE_BYTES_MAX);
     }
 
-    /// Accepts frames up to [`FRAME_BYTES_MAX`] from now on: the other side is known.
+    /// Raises the size limit to [`FRAME_BYTES_MAX`]. Call this once the peer is authenticated.
     pub fn admit_large(&mut self) {
         self.0.decoder_mut().set_max_frame_length(FRAME_BYTES_MAX);
     }
 }
 
 impl Writer {
-    /// Sends a frame at once.
+    /// Sends a frame immediately.
     pub async fn send(&mut self, wire: &Wire) -> io::Result<()> {
         self.feed(wire).await?;
         self.flush().await
     }
 
-    /// Puts a frame into the buffer; more may follow before [`Writer::flush`].
+    /// Buffers a frame until [`Writer::flush`] is called.
     pub async fn feed(&mut self, wire: &Wire) -> io::Result<()> {
         self.0.feed(render(wire)).await
     }
@@ -138,7 +141,7 @@ mod tests {
         }
     }
 
-    /// The memory for a frame is bounded before its sender is known.
+    /// Memory per frame must be bounded before the sender is authenticated.
     #[tokio::test]
     async fn a_frame_that_is_too_long_is_refused_by_its_length() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");

@@ -8,7 +8,7 @@ use super::*;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::HostPort;
 
-/// A connection from a member's host that greeted with this raft id.
+/// Returns a connection from a member's host whose `Hello` had this Raft ID.
 fn place(greeted: u64) -> Place {
     let state = State { greeted: greeted.into(), ..State::default() };
     let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
@@ -16,7 +16,7 @@ fn place(greeted: u64) -> Place {
     Place { task, from, state: Arc::new(state), known: true }
 }
 
-/// A connection from this address, which is not dialled.
+/// Returns a connection from an address that this node does not connect to.
 fn stranger(last: u8, greeted: u64) -> Place {
     let from = SocketAddr::from(([192, 0, 2, last], 5000));
     Place { from, known: false, ..place(greeted) }
@@ -39,7 +39,7 @@ async fn strangers_of_one_address_share_two_places() {
     assert_eq!(make_room(&mut ours, here, false), Ok(()), "all nodes may be on one host");
 }
 
-/// A host of IPv6 has another address for each connection.
+/// An IPv6 host can use a different address for each connection.
 /// Spec: SEC-44.
 #[tokio::test]
 async fn strangers_of_one_network_leave_places_for_others() {
@@ -78,7 +78,7 @@ async fn a_crowd_has_less_time_to_greet() {
     assert_eq!([8, 9].map(limit), [HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_CROWDED]);
 }
 
-/// Else a process with its key, or a fault, could keep all others out.
+/// Otherwise a bug, or a process with one node's key, could lock out all other nodes.
 /// Spec: SEC-9, SEC-44.
 #[tokio::test]
 async fn one_node_takes_no_more_than_its_share() {
@@ -91,7 +91,8 @@ async fn one_node_takes_no_more_than_its_share() {
     assert_eq!(left, kept, "the one that is confirmed, and the newest");
 }
 
-/// Without free descriptors it fails ten times a second, and the disk of the log may be the next that is full.
+/// Without free descriptors, accept fails ten times a second, and logging every failure could fill
+/// the disk.
 #[tokio::test]
 async fn a_listener_that_goes_on_failing_is_told_of_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
@@ -106,7 +107,7 @@ async fn a_listener_that_goes_on_failing_is_told_of_once() {
     assert_eq!(told.matches("cannot accept a connection").count(), 1, "{told}");
 }
 
-/// Any program on a member's host comes from an address that is dialled.
+/// Any process on a member's host connects from a known address.
 #[tokio::test]
 async fn silence_from_a_members_host_takes_no_place_for_good() {
     let from = SocketAddr::from(([192, 0, 2, 2], 5000));
@@ -117,7 +118,7 @@ async fn silence_from_a_members_host_takes_no_place_for_good() {
     assert_eq!(places.len(), INBOUND_MAX - 1);
 }
 
-/// Else strangers could keep a member out that is about to greet.
+/// Otherwise unknown clients could lock out a member that is about to send its `Hello`.
 #[tokio::test]
 async fn strangers_end_no_handshake_of_a_member() {
     let from = SocketAddr::from(([192, 0, 2, 1], 6000));
@@ -126,7 +127,8 @@ async fn strangers_end_no_handshake_of_a_member() {
     assert_eq!(places.len(), 3);
 }
 
-/// Else of three members that come from one address that is not dialled, as behind NAT, the last is refused.
+/// Otherwise the third of three members that connect from one unknown address, as behind NAT, would
+/// be refused.
 #[tokio::test]
 async fn a_peer_that_answers_where_it_is_dialled_is_confirmed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");

@@ -28,14 +28,14 @@ fn a_challenge_is_returned_where_its_sender_is_dialled() {
     assert_eq!((says(nonce.clone()), says(nonce)), (Some(confirmed), None));
 }
 
-/// The node 2, which needs no password, on a connection that we dialled.
+/// Returns node 2, which needs no password, on an outbound connection.
 fn peer() -> Peer {
     let shown = Shown { keys: Vec::new(), token: None, is_trusted: true, certificate: None };
     let session = Session { end: End::Dialled, binding: None };
     Peer { hello: Hello::new("s", 2, "n2", "n2:1"), shown, session }
 }
 
-/// Else the connection judges without a pause, and keeps a core busy.
+/// Otherwise the connection would revalidate in a busy loop.
 #[test]
 fn a_change_of_this_node_is_judged_once() {
     let mut around = Surroundings::with_peer(&Arc::default());
@@ -49,7 +49,7 @@ fn a_change_of_this_node_is_judged_once() {
     assert_eq!(changed.map(|changed| changed.expect("the node is there")), [false, false]);
 }
 
-/// It would not fit into the next handshake, and a peer that is refused there is lost.
+/// An oversized `Hello` would not fit into the next handshake, so the peer could never reconnect.
 #[test]
 fn a_greeting_that_outgrows_the_handshake_is_refused() {
     let bytes = vec![b' '; HANDSHAKE_BYTES_MAX + 1];

@@ -1,4 +1,5 @@
-//! Judgement of the other side: by its greeting, its keys, and the password or token that lets it in.
+//! Decides whether to trust a peer, based on its `Hello`, its keys, and the password or token that
+//! admits it.
 use super::{Failure, Greeting, Side};
 use crate::os::clock;
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
@@ -9,13 +10,13 @@ use surus_pure::config::JoinToken;
 use surus_pure::problem::{Problem, problem};
 
 impl Side<'_> {
-    /// The token by which this node joins, until the log knows it as a member.
+    /// Returns this node's join token until the Raft log lists the node as a member.
     pub(super) fn token(&self) -> Option<&JoinToken> {
         let is_member = self.known.borrow().is_member(self.own.hello.raft_id);
         self.demand.token.as_ref().filter(|_| !is_member)
     }
 
-    /// Checks the key that the dialled node shows, before anything is said to it.
+    /// Checks the TLS key of the node that was dialed before anything is sent to it.
     pub(super) fn check_issuer(&self, shown: Option<NodeKey>) -> Result<(), Problem> {
         let Some(token) = self.token().filter(|_| self.end == End::Dialled) else { return Ok(()) };
         let known = self.known.borrow();
@@ -37,8 +38,8 @@ impl Side<'_> {
         }
     }
 
-    /// True for a peer that has the password, for each peer where none is asked for, and for the
-    /// members that our token names.
+    /// Returns true for a peer that has the password, for any peer if no password is required, and
+    /// for the members that this node's token names.
     fn trusts(&self, keys: &[NodeKey], has_password: bool) -> bool {
         let named = |token: &JoinToken| keys.iter().any(|key| token.names(&key.0));
         let has_none = self.demand.keys.is_none() && !has_password;
@@ -47,7 +48,7 @@ impl Side<'_> {
             || self.token().is_some_and(named)
     }
 
-    /// True when both sides have a password, and prove it.
+    /// Returns true if both sides have a password and will therefore prove it.
     fn proves(&self, has_password: bool) -> bool {
         self.demand.keys.is_some() && has_password
     }
@@ -60,8 +61,8 @@ pub(super) fn shown(side: &Side<'_>, session: Session, peer: &Greeting) -> Resul
     Ok(Shown { keys, token, is_trusted, certificate: None })
 }
 
-/// The member that saved the snapshot with which the peer began its cluster; `None`: it shows none, or the member is
-/// not known any more.
+/// Returns the member that signed the snapshot from which the peer's cluster was started. Returns
+/// `None` if the peer presents no signature or the member is no longer known.
 pub(super) fn signer(side: &Side<'_>, peer: &Hello, shown: &Shown) -> Option<u64> {
     let cluster_id = side.own.hello.cluster_id.as_deref()?;
     let voucher = peer.voucher.as_ref().filter(|voucher| shown.keys.contains(&voucher.key))?;
@@ -69,7 +70,7 @@ pub(super) fn signer(side: &Side<'_>, peer: &Hello, shown: &Shown) -> Option<u64
     known.member_whose_key(|key| is_signed(voucher, cluster_id, key))
 }
 
-/// Checks that the peer has the key of the member that it greets as, and that something lets it in.
+/// Checks that the peer has the key of the member that it claims to be, and that it is admitted.
 pub fn check_shown(known: &KnownKeys, peer: &Hello, shown: &Shown) -> Result<(), Problem> {
     known.check(peer.raft_id, &clip(&peer.name), &shown.keys)?;
     if shown.is_trusted {
@@ -78,8 +79,8 @@ pub fn check_shown(known: &KnownKeys, peer: &Hello, shown: &Shown) -> Result<(),
     known.admit(peer.raft_id, &shown.keys, shown.token, clock::epoch_s())
 }
 
-/// The peer that was refused for this reason is this very node, or runs with a copy of its state directory; `None`: it
-/// is another one.
+/// Detects whether a refused peer is this node itself or runs with a copy of its state directory.
+/// Returns `None` for any other peer.
 pub(super) fn same_id(
     own: &Own,
     session: Session,

@@ -74,7 +74,7 @@ fn whom_a_recovery_left_behind_is_told_what_to_do() {
     assert!(told.says("each alone"), "{told}");
 }
 
-/// Else any process that has the password could make an operator stop a healthy node.
+/// Otherwise any process with the password could make an operator stop a healthy node.
 #[test]
 fn an_unproved_word_that_we_were_left_behind_orders_nothing() {
     let reason = Problem::from("stop a, move its raft.data_dir away");
@@ -89,7 +89,7 @@ fn who_has_no_cluster_yet_may_talk_to_who_has() {
     assert_eq!(check_cluster(&own(), &peer), Ok(()));
 }
 
-/// Else a member that is upgraded finds none of the others.
+/// Otherwise an upgraded member could not connect to any other member.
 /// Spec: CON-25.
 #[test]
 fn two_versions_greet_in_the_same_words() {

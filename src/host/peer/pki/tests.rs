@@ -12,7 +12,7 @@ use authority::{Authority, KINDS, Pair};
 const SESSION: Option<[u8; 32]> = Some([5; 32]);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The node n1 of the cluster s with this certificate.
+/// Returns the configuration of node n1 in cluster s with this certificate.
 fn config(Pair { certfile, keyfile }: &Pair, more: &str) -> Config {
     let text = format!(
         "scope: s\nname: n1\nrestapi: {{listen: '127.0.0.1:8008'}}\nraft:\n  data_dir: /r\n  \
@@ -155,7 +155,7 @@ fn files_that_the_others_would_refuse_are_told_with_their_key() {
     assert!(told.says("raft.tls.certfile: its time is over"), "{told}");
 }
 
-/// The whole chain counts no more then, and operators are warned before.
+/// The whole chain becomes invalid at that time, and operators must be warned beforehand.
 #[test]
 fn a_chain_ends_with_the_first_of_its_certificates() {
     let place = tempfile::tempdir().expect("a directory");
