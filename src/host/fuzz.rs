@@ -1,4 +1,5 @@
-//! Fuzz targets for texts and messages that only the host parses; see `src/sim/fuzz` for the rest.
+//! Fuzz targets for text and messages that only the host layer parses. The other targets are in
+//! `src/sim/fuzz`.
 mod consensus;
 
 use super::peer::Hello;
@@ -20,10 +21,10 @@ use surus_pure::postgres::guc::recovery;
 
 pub use consensus::{consensus_inputs, stored_log};
 
-/// A function that takes any bytes.
+/// A fuzz target: a function that accepts arbitrary bytes.
 pub type Target = fn(&[u8]);
 
-/// Every target of the host: its name and its function.
+/// The name and function of every fuzz target in the host layer.
 pub static TARGETS: &[(&str, Target)] = &[
     ("consensus_inputs", consensus_inputs),
     ("handshake", handshake),
@@ -36,7 +37,7 @@ pub static TARGETS: &[(&str, Target)] = &[
 
 const OWN: u64 = 1;
 
-/// One frame from the wire, of any kind, from an unknown sender.
+/// Fuzzes one wire frame of any kind from an unauthenticated sender.
 pub fn peer_frame(bytes: &[u8]) {
     let Ok(frame) = wire::parse(bytes.into()) else { return };
     if !matches!(frame, Wire::Refusal(_) | Wire::Welcome) {
@@ -57,7 +58,7 @@ pub fn peer_frame(bytes: &[u8]) {
     }
 }
 
-/// Texts from programs and clients that only the host parses.
+/// Fuzzes the parsers for text from external commands and clients that only the host layer uses.
 pub fn host_texts(bytes: &[u8]) {
     let Some((which, rest)) = bytes.split_first() else { return };
     let text = String::from_utf8_lossy(rest).replace('\r', "");

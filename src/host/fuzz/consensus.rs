@@ -1,5 +1,5 @@
-//! Fuzz targets that step messages and stored logs into a real consensus, behind the same checks as in production:
-//! those that pass must be safe to step.
+//! Fuzz targets that feed messages and stored Raft logs into a real `Consensus`, behind the same
+//! validation as in production. Any input that passes validation must be safe to process.
 use std::convert::Infallible;
 
 use protobuf::Message as _;
@@ -18,7 +18,7 @@ use surus_pure::consensus::message::{FoundingStatus, Genesis, Greeting, PeerMess
 use surus_pure::consensus::raft::log::MemoryLog;
 use surus_pure::consensus::recovery::quorum_loss::recover;
 
-/// Choices from bytes; zero when they are used up.
+/// Derives choices from the fuzz input. Yields zeros once the input is exhausted.
 struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
@@ -81,7 +81,7 @@ fn seated(log: Option<MemoryLog>, founding_record: FoundingRecord) -> Consensus 
     })
 }
 
-/// Arbitrary frames, gossip and greetings, in any order, of two peers that know the password.
+/// Feeds arbitrary frames, gossip and handshakes, in any order, from two authenticated peers.
 pub fn consensus_inputs(bytes: &[u8]) {
     let mut choices = Choices(bytes);
     let founding_record =
@@ -161,7 +161,8 @@ fn raft(bytes: &[u8], from: u64) -> Option<Input> {
     Some(Input::Raft { from, message: Box::new(message) })
 }
 
-/// A Raft message of small numbers, so that terms and indexes meet those of the log.
+/// Builds a Raft message with mostly small numbers, so that its terms and indexes match those in
+/// the log.
 fn message(choices: &mut Choices, from: u64) -> Message {
     use protobuf::ProtobufEnum;
     let kind = MessageType::from_i32((choices.byte() % 20) as i32).unwrap_or_default();
@@ -201,7 +202,8 @@ fn snapshot(choices: &mut Choices) -> Snapshot {
     snapshot
 }
 
-/// A stored log as another version may leave it: hard state, snapshot, genesis and entries.
+/// Fuzzes a stored Raft log as another version might have written it: hard state, snapshot, genesis
+/// and entries.
 pub fn stored_log(bytes: &[u8]) {
     let mut choices = Choices(bytes);
     let state = HardState {
