@@ -1,13 +1,14 @@
-//! The kernel's part in the guard's work: it shuts PostgreSQL down when both the daemon and the guard have ended, as
-//! after `pkill -9 surus`. Nothing else would be left to do that at the deadline.
+//! Makes the kernel shut PostgreSQL down when both the daemon and the guard have exited, for
+//! example after `pkill -9 surus`. No process would be left to stop it at the deadline.
 //!
-//! Each of the two has both ends of one pipe open, into which nothing is ever written. When the last reader or the last
-//! writer of a pipe goes, the kernel signals the owner of each end that is still open and has `O_ASYNC`. The last of
-//! the two processes closes its ends one after the other, and their owner is the postmaster.
-//! Source: fcntl(2), "Managing signals"; pipe(7).
+//! Both processes keep both ends of one pipe open and never write to it. When the last reader or
+//! the last writer of a pipe is closed, the kernel signals the owner of every end that is still
+//! open and has `O_ASYNC` set. The last process to exit closes its ends one after the other, and
+//! the owner of those ends is the postmaster. Source: fcntl(2), "Managing signals"; pipe(7).
 //!
-//! Invariant: in each process the reading ends have lower descriptors than the writing end. So two that end at once
-//! close them in the same order, and one end is still open when the other kind has gone.
+//! Invariant: in each process the read ends have lower descriptor numbers than the write end. Two
+//! processes that exit simultaneously therefore close them in the same order, and one end is still
+//! open when all ends of the other kind are closed.
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -22,30 +23,31 @@ use rustix::io::fcntl_dupfd_cloexec;
 
 use super::shared_page::Page;
 
-/// The command of fcntl(2) that chooses the signal; the crate libc has no name for it.
+/// The fcntl(2) command that selects the signal. The libc crate does not define it.
 const F_SETSIG: c_int = 10;
-/// Older kernels signal whenever any end is closed: the end of one process would stop a healthy server.
+/// Minimum kernel version. Older kernels signal whenever any end is closed, so the exit of just one
+/// process would stop a healthy server.
 const KERNEL_MIN: (u32, u32) = (5, 6);
 
-/// This process's ends of the pipe. Dropping them signals nothing.
+/// This process's ends of the pipe. Dropping them sends no signal.
 #[derive(Default)]
 pub struct ExitSignal {
-    /// Reader and writer; `None`: there is no pipe, and nothing is signalled.
+    /// The read and write ends, or `None` if there is no pipe and no signal will be sent.
     ends: Option<[OwnedFd; 2]>,
     is_on: Mutex<bool>,
-    /// The kernel has refused a setting, as a filter of system calls may.
+    /// Whether the kernel has rejected a setting, for example because of a system call filter.
     is_refused: AtomicBool,
 }
 
 impl ExitSignal {
-    /// The ends of a new pipe.
+    /// Creates a new pipe and opens both ends.
     pub fn new() -> io::Result<ExitSignal> {
         let (reader, _writer) = io::pipe()?;
         ExitSignal::open(&path_of(&reader))
     }
 
-    /// Ends of its own of the pipe at this link below /proc. None where that is anything else, as with a guard of an
-    /// earlier version.
+    /// Opens separate ends of the pipe at `link` under /proc. Opens nothing if the link is not a
+    /// pipe, as with a guard of an earlier version.
     pub fn open(link: &str) -> io::Result<ExitSignal> {
         let is_pipe = match fs::read_link(link) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
@@ -63,7 +65,8 @@ impl ExitSignal {
         Ok(opened)
     }
 
-    /// Further ends of the same pipe, for the guard that replaces a hung one: however late that ends, it is not the last.
+    /// Opens additional ends of the same pipe for the guard that replaces a hung one. The hung
+    /// guard is then never the last holder, however late it exits.
     pub fn share(&self) -> io::Result<ExitSignal> {
         match &self.ends {
             Some([reader, _]) => ExitSignal::open(&path_of(reader)),
@@ -71,7 +74,7 @@ impl ExitSignal {
         }
     }
 
-    /// A descriptor by which a guard that inherits it opens its own ends.
+    /// Returns a descriptor that a new guard inherits and uses to open its own ends.
     pub fn for_guard(&self) -> io::Result<OwnedFd> {
         match &self.ends {
             Some([reader, _]) => open_end(&path_of(reader), false),
@@ -79,13 +82,14 @@ impl ExitSignal {
         }
     }
 
-    /// Names the postmaster. The kernel keeps the process, not its number: no later one gets the signal.
+    /// Sets the postmaster as the recipient of the signal. The kernel references the process
+    /// itself, so a later process with the same PID is not signaled.
     pub fn address(&self, pid: u32) {
         self.set(libc::F_SETOWN, pid.cast_signed());
     }
 
-    /// Turns the signal on while the page has a deadline, and off otherwise; true when that was a change. No
-    /// allocation.
+    /// Enables the signal while the page has a deadline and disables it otherwise. Returns true if
+    /// the setting changed. Does not allocate.
     pub fn follow(&self, page: &Page) -> bool {
         let mut is_on = self.is_on.lock().unwrap_or_else(PoisonError::into_inner);
         let is_wanted = page.grant().can_end();
@@ -96,15 +100,18 @@ impl ExitSignal {
         changes
     }
 
-    /// False where this process may end as the last without a signal. No allocation.
+    /// Returns false if no signal may be sent when this process is the last to exit. Does not
+    /// allocate.
     pub fn works(&self) -> bool {
         self.ends.is_some() && !self.is_refused.load(SeqCst)
     }
 
-    /// A process that has ended needs no signal.
+    /// Applies an fcntl command to both ends. ESRCH is ignored, because a process that has exited
+    /// needs no signal.
     fn set(&self, command: c_int, value: c_int) {
         for end in self.ends.iter().flatten() {
-            // SAFETY: a plain system call on a descriptor of ours; these commands take a number.
+            // SAFETY: a plain system call on a descriptor that this value owns. These commands take
+            // an integer argument.
             let fails = unsafe { libc::fcntl(end.as_raw_fd(), command, value) } == -1;
             if fails && io::Error::last_os_error().raw_os_error() != Some(libc::ESRCH) {
                 self.is_refused.store(true, SeqCst);
@@ -114,7 +121,8 @@ impl ExitSignal {
 }
 
 impl Drop for ExitSignal {
-    /// The daemon lets go of a guard that has ended, and lives on.
+    /// Disables the signal, because the daemon keeps running after it drops a guard that has
+    /// exited.
     fn drop(&mut self) {
         self.set(libc::F_SETFL, 0);
     }
@@ -130,7 +138,8 @@ fn open_end(path: &str, writes: bool) -> io::Result<OwnedFd> {
     Ok(options.open(path)?.into())
 }
 
-/// By the kernel's release, as `uname -r` prints it.
+/// Returns true if this kernel release, as printed by `uname -r`, signals only when the last reader
+/// or writer is closed.
 fn signals_at_last_close(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
     let mut next = || numbers.next().and_then(Result::ok).unwrap_or(0);
@@ -156,7 +165,7 @@ mod tests {
         assert!(!signal.works());
     }
 
-    /// A guard of an earlier version has a directory or a process under that number, or nothing.
+    /// In a guard of an earlier version, that descriptor is a directory or a pidfd, or is not open.
     #[test]
     fn only_a_pipe_is_opened() {
         let other = fs::File::open("/proc").expect("it is there");

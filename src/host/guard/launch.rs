@@ -1,4 +1,4 @@
-//! Finding the guard of an earlier life of the daemon, or starting one.
+//! Finds the guard that an earlier run of the daemon started, or starts a new guard.
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -23,32 +23,35 @@ use crate::os::private_file;
 use crate::os::procfs::{identity, start_ticks};
 use crate::os::rng::random_id;
 
-/// Limit from the start of a guard to its first poll.
+/// Timeout from the start of a guard to its first poll.
 const START_MAX: Duration = Duration::from_secs(5);
-/// The running binary, also after it was replaced on the disk.
+/// Path of the running binary. It remains valid after the file is replaced on disk.
 const OWN_BINARY: &str = "/proc/self/exe";
-/// The kernel appends this to the path of a program that was replaced.
+/// Suffix that the kernel appends to the path of an executable that was replaced.
 const DELETED: &str = " (deleted)";
 
-/// The guard that the pid file names.
+/// Returns the guard that the PID file names.
 ///
-/// Accepted only where all of this holds: only our account can have written the file; the process
-/// is the one that we started (pid, start time, boot), as our account, from the same program file;
-/// and its page carries the number that we drew for it. Any other process is left alone.
+/// The process is accepted only if all of the following hold: only this OS user can have written
+/// the file; the PID, start time and boot ID match the recorded ones; the process runs as this OS
+/// user and from the recorded executable; and its page contains the recorded nonce. Any other
+/// process is left alone.
 ///
 /// # Errors
-/// It cannot be determined: a guard may be alive.
+/// Returns an error if the check could not be completed, in which case a guard may be running.
 pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
     let Some(noted) = private_file::read(pid_file)?.as_deref().and_then(Noted::parse) else {
         return Ok(None);
     };
     let Some(pid) = Pid::from_raw(noted.pid) else { return Ok(None) };
     let held = pidfd_open(pid, PidfdFlags::empty());
-    // Held first, then checked: from here on the pid is this process's.
+    // The pidfd is opened before the identity check, so that it is known to refer to the checked
+    // process.
     if identity(noted.pid).map_err(io::Error::other)?.as_deref() != Some(&noted.identity) {
         return Ok(None);
     }
-    // Only now: the pid may have become the number of a thread, which cannot be held.
+    // Handle a pidfd error only after the identity check. The PID may have been reused for a
+    // thread, for which no pidfd can be opened.
     let held = match held {
         Ok(held) => held,
         Err(Errno::SRCH) => return Ok(None),
@@ -74,7 +77,7 @@ pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
     Ok(Some(Guard { page, exit_signal, pid, held, child: Mutex::new(None), pid_file, noted }))
 }
 
-/// Sets the signal by what a page holds already.
+/// Configures the exit signal from the current contents of the page.
 fn take_over(signal: ExitSignal, page: &Page) -> io::Result<Arc<ExitSignal>> {
     let (pid, start) = page.server();
     if pid != 0 && start_ticks(pid.cast_signed()).map_err(io::Error::other)? == Some(start) {
@@ -84,16 +87,16 @@ fn take_over(signal: ExitSignal, page: &Page) -> io::Result<Arc<ExitSignal>> {
     Ok(Arc::new(signal))
 }
 
-/// True when the process runs as our account, from the program file `exe`.
+/// Returns true if the process runs as this OS user and from the executable `exe`.
 pub(super) fn is_ours(pid: i32, exe: &str) -> io::Result<bool> {
     let owner = fs::metadata(format!("/proc/{pid}"))?.uid();
     Ok(owner == rustix::process::geteuid().as_raw() && exe_of(pid)? == exe)
 }
 
-/// The page that a process holds as a guard does; `None` for any other process.
+/// Returns the shared page of a guard process, or `None` for any other process.
 pub(super) fn page_of(pid: i32) -> io::Result<Option<Memory>> {
     let link = PathBuf::from(format!("/proc/{pid}/fd/{GUARD_FD}"));
-    // Checked before it is opened: another process's descriptor 3 may be anything.
+    // Check the link before opening it, because descriptor 3 of another process may be anything.
     if !fs::read_link(&link)?.as_os_str().as_bytes().starts_with(LINK_PREFIX) {
         return Ok(None);
     }
@@ -105,7 +108,7 @@ pub(super) fn page_of(pid: i32) -> io::Result<Option<Memory>> {
     }
 }
 
-/// The file that a process runs, also after it was replaced on the disk.
+/// Returns the path of a process's executable, even if the file was replaced on disk.
 pub(super) fn exe_of(pid: i32) -> io::Result<String> {
     let exe = fs::read_link(format!("/proc/{pid}/exe"))?;
     let exe = exe.to_string_lossy();
@@ -116,7 +119,7 @@ pub(super) fn is_gone(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 
-/// Content of the pid file: pid, identity, number and program file, a line each.
+/// Contents of the PID file: PID, process identity, nonce and executable path, one per line.
 struct Noted {
     pid: i32,
     identity: String,
@@ -139,8 +142,8 @@ impl Noted {
     }
 }
 
-/// Starts a guard; it takes over the grant and postmaster of `before`, a hung one, and is armed
-/// from its first poll.
+/// Starts a guard. It inherits the grant and the postmaster of `before`, the guard that it
+/// replaces, and enforces that grant from its first poll.
 pub fn start(
     data_dir: &Path,
     pid_file: &Path,
@@ -170,8 +173,8 @@ pub fn start(
         return Err(io::Error::other("the guard does not start"));
     }
     if let Err(error) = guard.keep_noted() {
-        // A full disk. The next life of the daemon would not find it, and PostgreSQL would be ended at its deadline:
-        // still better than a PostgreSQL that nobody ends.
+        // The disk is probably full. The next daemon start would not find this guard, which would
+        // then stop PostgreSQL at its deadline. That is still better than an unguarded PostgreSQL.
         tracing::error!(%error, "the guard cannot be noted: free the disk of raft.data_dir before Surus is restarted");
     }
     Ok(guard)
@@ -187,20 +190,20 @@ pub(super) fn note(guard: &Guard) -> io::Result<()> {
 }
 
 fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Result<Child> {
-    // Out of the way of the low numbers, so that each copy below is one.
+    // Move both descriptors above the target numbers, so that each dup2 below really makes a copy.
     let page = rustix::io::fcntl_dupfd_cloexec(page, PIPE_FD + 1)?;
     let pipe = rustix::io::fcntl_dupfd_cloexec(pipe, PIPE_FD + 1)?;
     let mut command = Command::new(binary);
     command.arg0("surus").arg("guard").arg(data_dir).current_dir("/");
-    // The guard keeps the marks of the daemon's processes; only variables for the daemon alone are
-    // removed.
+    // The guard keeps the variables that identify the daemon's processes. Only daemon-only
+    // variables are removed.
     for (name, _) in std::env::vars_os() {
         if is_withheld(&name.to_string_lossy()) {
             command.env_remove(&name);
         }
     }
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    // SAFETY: dup2 is safe between fork and exec; the closure owns the descriptor it copies.
+    // SAFETY: dup2 is async-signal-safe, and the closure owns the descriptor that it copies.
     unsafe {
         for (from, to) in [(page, GUARD_FD), (pipe, PIPE_FD)] {
             command.pre_exec(move || match libc::dup2(from.as_raw_fd(), to) {
@@ -214,8 +217,8 @@ fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Res
     })
 }
 
-/// The path without links, as the kernel shows it for a process working there; the directory may be
-/// absent.
+/// Returns the path without symlinks, as the kernel reports it for a process whose working
+/// directory it is. The directory itself need not exist.
 pub fn resolve(data_dir: &Path) -> io::Result<PathBuf> {
     if let Ok(path) = data_dir.canonicalize() {
         return Ok(path);
@@ -230,7 +233,8 @@ pub fn resolve(data_dir: &Path) -> io::Result<PathBuf> {
 
 #[cfg(test)]
 impl Guard {
-    /// A guard that is armed like this and stops nothing: no process reads its page. It cannot be noted.
+    /// Returns an armed fake guard that stops nothing, because no process reads its page. Writing
+    /// its PID file fails.
     pub fn unread(epoch: u64, deadline: surus_pure::cluster::Millis) -> Guard {
         let page = Memory::create(b"/nowhere").expect("a page").0;
         page.epoch.store(epoch, SeqCst);
@@ -248,12 +252,13 @@ impl Guard {
         }
     }
 
-    /// Has a thread read its page for a minute, as the guard's process does, and late enough to be waited for.
+    /// Starts a thread that acknowledges the page for a minute, like the guard process. It responds
+    /// slowly enough that callers have to wait.
     pub fn begin_reading(&self) {
         self.read_after(Duration::ZERO);
     }
 
-    /// The same, but nothing is read before this pause is over.
+    /// Like `begin_reading`, but acknowledges nothing until `pause` has elapsed.
     pub fn read_after(&self, pause: Duration) {
         let (page, begun) = (self.page.clone(), std::time::Instant::now());
         std::thread::spawn(move || {
@@ -267,17 +272,18 @@ impl Guard {
         });
     }
 
-    /// It has polled its page for the last time.
+    /// Simulates a hung guard by resetting its heartbeat.
     pub fn hang(&self) {
         self.page.heartbeat.store(0, SeqCst);
     }
 
-    /// It has stopped PostgreSQL.
+    /// Simulates that the guard has stopped PostgreSQL.
     pub fn note_stop(&self) {
         self.page.fenced_count.fetch_add(1, SeqCst);
     }
 
-    /// Pid of the postmaster that the daemon has named to it; 0: none.
+    /// Returns the PID of the postmaster that the daemon has passed to the guard, or 0 if there is
+    /// none.
     pub fn named(&self) -> u32 {
         self.page.server().0
     }

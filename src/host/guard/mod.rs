@@ -1,8 +1,9 @@
-//! The daemon's side of the guard: find or start it, arm it, move its deadline.
+//! The daemon's interface to the guard: finds or starts the guard, arms it and moves its deadline.
 //!
-//! No promotion without an armed guard. A guard that is not alive is replaced ([`Guard::ensure`]
-//! again) before the next cycle, or the lease is released. The guard outlives the daemon: one that
-//! restarts in time finds PostgreSQL untouched and goes on moving the deadline.
+//! A server is never promoted without an armed guard. A guard that is not alive is replaced (by
+//! calling [`Guard::ensure`] again) before the next HA loop iteration, or else the lease is
+//! released. The guard outlives the daemon, so a daemon that restarts in time finds PostgreSQL
+//! untouched and continues to extend the deadline.
 pub mod deadline;
 mod exit_signal;
 mod launch;
@@ -42,40 +43,41 @@ use surus_pure::guard::Grant;
 use surus_pure::problem::{Problem, problem};
 use surus_pure::view::GuardView;
 
-/// The shared page's file descriptor in the guard.
+/// File descriptor of the shared page in the guard process.
 const GUARD_FD: i32 = 3;
-/// That by which it opens the pipe of [`ExitSignal`].
+/// File descriptor through which the guard process opens the [`ExitSignal`] pipe.
 const PIPE_FD: i32 = 4;
-/// Age of the last poll from which a guard counts as hung; it polls at least twice a second.
+/// Heartbeat age at which a guard is considered hung. The guard polls at least twice a second.
 const HEARTBEAT_MAX_MS: Millis = 2_000;
-/// Limit for a guard to acknowledge a change.
+/// Timeout for the guard to acknowledge a change.
 const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(1);
-/// Pause between two looks for an acknowledgement that no thread is blocked for.
+/// Interval between asynchronous checks for an acknowledgment.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
-/// Number of those looks: three seconds in which this daemon runs. Where the whole machine stands still, none is made.
+/// Maximum number of asynchronous checks, equal to three seconds of daemon run time. No checks are
+/// used up while the whole machine is stalled.
 const LOOKS_MAX: u32 = 1_500;
 
-/// The guard of one data directory. Dropping it leaves the guard as it is.
+/// The guard of one data directory. Dropping this value does not affect the guard process.
 pub struct Guard {
     page: Arc<Memory>,
     exit_signal: Arc<ExitSignal>,
     pid: u32,
     held: OwnedFd,
-    /// The child process to reap, when this daemon started it.
+    /// The child process to reap, if this daemon started the guard.
     child: Mutex<Option<Child>>,
     pid_file: PathBuf,
-    /// The pid file names it: the next life of the daemon will find it.
+    /// Whether the guard is recorded in the PID file, where the next daemon start will find it.
     noted: AtomicBool,
 }
 
-/// Handle that moves the deadline, from any thread; a system call only where the deadline comes
-/// nearer, or a pause begins.
+/// A handle for moving the deadline from any thread. It makes a system call only if the deadline
+/// moves earlier or a pause begins.
 #[derive(Clone)]
 pub struct GuardHandle(Arc<Memory>, Arc<ExitSignal>);
 
 impl GuardHandle {
-    /// Moves the deadline (CLOCK_BOOTTIME, ms) of this epoch, either way; for an epoch that is not
-    /// armed it does nothing and answers `false`.
+    /// Moves the deadline (CLOCK_BOOTTIME, ms) of `epoch` earlier or later. Does nothing and
+    /// returns `false` if the guard is not armed for that epoch.
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
         let is_moved = self.0.move_deadline(epoch, deadline);
         if self.1.follow(&self.0) {
@@ -84,7 +86,8 @@ impl GuardHandle {
         is_moved
     }
 
-    /// The time until which PostgreSQL may write (CLOCK_BOOTTIME, ms); `None`: disarmed.
+    /// Returns the time until which PostgreSQL may write (CLOCK_BOOTTIME, ms), or `None` if the
+    /// guard is disarmed.
     pub fn deadline(&self) -> Option<Millis> {
         let grant = self.0.grant();
         grant.is_armed().then(|| grant.deadline())
@@ -93,23 +96,25 @@ impl GuardHandle {
 
 #[cfg(test)]
 impl GuardHandle {
-    /// The handle of a page that no guard reads; it is not armed.
+    /// Returns a handle to a disarmed page that no guard process reads.
     pub fn unread() -> GuardHandle {
         GuardHandle(Arc::new(Memory::create(b"/nowhere").expect("a page").0), Arc::default())
     }
 }
 
 impl Guard {
-    /// Finds the live guard of this state directory, else starts one from `binary` (default: the
-    /// running binary). May take a second when an old guard hangs; not for a reactor's thread.
+    /// Finds the running guard of this state directory, or starts one from `binary` (by default the
+    /// running binary). This can block for a second if an old guard hangs, so do not call it on a
+    /// reactor thread.
     ///
-    /// A guard that is found keeps its grant, and one that replaces a hung one, or one of another
-    /// version, takes it over. After a dead one arm the new one at once.
+    /// An existing guard keeps its grant. A guard that replaces a hung guard or a guard of another
+    /// version inherits the grant. A guard that replaces a dead guard must be armed immediately.
     ///
-    /// `home` must belong to the daemon alone: the pid file there is trusted.
+    /// Only the daemon may have write access to `home`, because the PID file there is trusted.
     ///
     /// # Errors
-    /// Also where it cannot be determined whether one is alive: two would not know of each other.
+    /// Also returns an error if it cannot be determined whether a guard is running, because two
+    /// guards would be unaware of each other.
     pub fn ensure(data_dir: &Path, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
         let data_dir = resolve(data_dir)?;
         let legacy = LegacyGuard::find(home)?.filter(|legacy| legacy.guards(&data_dir));
@@ -153,14 +158,14 @@ impl Guard {
         if old.page.is_current() && old.greet() {
             return Ok(old);
         }
-        // The new one first: a PostgreSQL that may write is never without a guard.
+        // Start the new guard first, so that a writable PostgreSQL is never unguarded.
         let new = start(&data_dir, &pid_file, binary, Some(&old))?;
         old.kill()?;
         Ok(new)
     }
 
-    /// Lets this epoch write until `deadline` (CLOCK_BOOTTIME, ms). Returns when the guard has read
-    /// it, after a few milliseconds.
+    /// Allows `epoch` to write until `deadline` (CLOCK_BOOTTIME, ms). Returns once the guard has
+    /// read the grant, normally after a few milliseconds.
     pub fn arm(&self, epoch: u64, deadline: Millis) -> io::Result<()> {
         self.write_grant(epoch, deadline)?;
         self.is_seen()
@@ -183,11 +188,11 @@ impl Guard {
         Err(self.unanswered())
     }
 
-    /// As [`is_seen`](Guard::is_seen), for a reactor's thread, and for longer: a busy machine may give the guard no
-    /// turn for seconds.
+    /// Like [`is_seen`](Guard::is_seen), but asynchronous and with a longer timeout, because a busy
+    /// machine may not schedule the guard for several seconds.
     ///
     /// # Errors
-    /// It has ended, or hangs.
+    /// Returns an error if the guard has exited or is hung.
     pub async fn until_seen(&self) -> io::Result<()> {
         let ring = self.page.ring();
         for _ in 0..LOOKS_MAX {
@@ -206,19 +211,19 @@ impl Guard {
         io::Error::new(ErrorKind::TimedOut, format!("the guard {} does not answer", self.pid))
     }
 
-    /// As [`GuardHandle::set_deadline`].
+    /// See [`GuardHandle::set_deadline`].
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
         self.handle().set_deadline(epoch, deadline)
     }
 
-    /// A handle that moves the deadline from any thread.
+    /// Returns a handle for moving the deadline from any thread.
     pub fn handle(&self) -> GuardHandle {
         GuardHandle(self.page.clone(), self.exit_signal.clone())
     }
 
-    /// Disarms the guard; call it when no server here can write any more. A stop in progress is
-    /// finished. Returns when the guard has read it, so that a server that is started now is not
-    /// taken for one of before; one that does not answer within a second is not waited for.
+    /// Disarms the guard. Call this only when no local server can write any more. The guard still
+    /// completes a stop that is in progress. Waits up to one second for the guard to read the
+    /// change, so that it does not mistake a newly started server for the previous one.
     pub fn disarm(&self) {
         self.set_grant(Grant::NONE);
         if !self.is_heard(ACKNOWLEDGE_MAX) {
@@ -226,11 +231,12 @@ impl Guard {
         }
     }
 
-    /// Names the postmaster that the daemon holds to the guard, which holds it, too, from its next
-    /// poll on. A process that has ended is not named.
+    /// Passes the PID of the postmaster that the daemon is tracking to the guard, which tracks it
+    /// as well from its next poll. Does nothing if the process has exited.
     ///
     /// # Errors
-    /// The start time of the process cannot be read: the guard has only its own search.
+    /// Returns an error if the start time of the process cannot be read. The guard then relies on
+    /// its own process scan.
     pub fn watch(&self, pid: i32) -> Result<(), Problem> {
         if let (Ok(number), Some(start)) = (u32::try_from(pid), start_ticks(pid)?) {
             self.exit_signal.address(number);
@@ -240,20 +246,20 @@ impl Guard {
         Ok(())
     }
 
-    /// A descriptor that becomes readable when the guard ends.
+    /// Returns a pidfd that becomes readable when the guard exits.
     ///
     /// # Errors
-    /// No descriptor is left.
+    /// Returns an error if no file descriptor is available.
     pub fn hold(&self) -> io::Result<OwnedFd> {
         Ok(rustix::io::fcntl_dupfd_cloexec(&self.held, 0)?)
     }
 
-    /// Pid of the guard.
+    /// Returns the PID of the guard.
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// Disarms the guard and lets it end.
+    /// Disarms the guard and tells it to exit.
     pub fn end(&self) {
         self.page.end.store(1, SeqCst);
         self.set_grant(Grant::NONE);
@@ -262,10 +268,10 @@ impl Guard {
         fs::remove_file(&self.pid_file).ok();
     }
 
-    /// Notes the guard for the next life of the daemon, where that has failed until now.
+    /// Records the guard in the PID file for the next daemon start, unless it is already recorded.
     ///
     /// # Errors
-    /// The note cannot be written.
+    /// Returns an error if the PID file cannot be written.
     pub fn keep_noted(&self) -> io::Result<()> {
         if !self.noted.load(SeqCst) {
             launch::note(self)?;
@@ -274,25 +280,26 @@ impl Guard {
         Ok(())
     }
 
-    /// True when the guard runs and has polled lately.
+    /// Returns true if the guard is running and has polled recently.
     pub fn is_alive(&self) -> bool {
         let heartbeat = self.page.heartbeat.load(SeqCst);
         !self.is_exited() && clock::now().saturating_sub(heartbeat) < HEARTBEAT_MAX_MS
     }
 
-    /// Epoch and deadline that it is armed for; `None`: disarmed. Survives the daemon.
+    /// Returns the epoch and deadline that the guard is armed for, or `None` if it is disarmed.
+    /// This state survives a daemon restart.
     pub fn armed(&self) -> Option<(u64, Millis)> {
         let grant = self.page.grant();
         grant.is_armed().then(|| (self.page.epoch.load(SeqCst), grant.deadline()))
     }
 
-    /// True when the guard has seen this postmaster end. It watches while armed, and notices a new
-    /// postmaster within a second.
+    /// Returns true if the guard has observed the exit of this postmaster. The guard watches only
+    /// while it is armed, and notices a new postmaster within a second.
     pub fn is_postmaster_dead(&self, pid: u32) -> bool {
         self.page.postmaster_pid.load(SeqCst) == pid && self.page.postmaster_dead.load(SeqCst) != 0
     }
 
-    /// State of the guard for the REST interface.
+    /// Returns the state of the guard for the REST API.
     pub fn view(&self) -> GuardView {
         let fenced_count = self.page.fenced_count.load(SeqCst);
         let armed = self.armed();
@@ -306,7 +313,7 @@ impl Guard {
         }
     }
 
-    /// What the kernel does not do for this guard, for `doctor`.
+    /// Returns the kernel features that this guard lacks, for `doctor`.
     pub fn facts(&self) -> GuardFacts {
         let has_exit_signal = self.page.has_exit_signal.load(SeqCst) != 0;
         GuardFacts {
@@ -320,13 +327,13 @@ impl Guard {
         self.exit_signal.follow(&self.page);
     }
 
-    /// Writes the pid of this daemon into the page; `false` when the guard does not answer.
+    /// Writes this daemon's PID to the page. Returns `false` if the guard does not respond.
     fn greet(&self) -> bool {
         self.page.daemon_pid.store(std::process::id(), SeqCst);
         self.is_heard(ACKNOWLEDGE_MAX)
     }
 
-    /// Rings, and waits until the guard has read the page.
+    /// Wakes the guard and waits until it has read the page.
     fn is_heard(&self, most: Duration) -> bool {
         let ring = self.page.ring();
         wait_until(most, || self.page.has_heard(ring) || self.is_exited())

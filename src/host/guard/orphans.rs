@@ -1,9 +1,9 @@
-//! Guards that no daemon knows any more: their state directory was wiped, and they still guard the
-//! data.
+//! Kills orphaned guards. A guard is orphaned when its state directory was wiped while it still
+//! guards the data directory.
 //!
-//! Such a guard, once its deadline has passed, ends every server that is started there. It is ended
-//! when nothing is left to guard: no process works in the data directory, and the postmaster that
-//! the guard itself holds has ended.
+//! After its deadline, such a guard stops every server that is started there. It is killed once
+//! nothing is left to guard: no process is using the data directory, and the postmaster that the
+//! guard tracks has exited.
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use super::legacy::LegacyGuard;
 use super::pidfd::Watched;
 use crate::postgres::process::backends::Place;
 
-/// Ends stray guards of this data directory; returns their number. `known` is the pid of our own
-/// guard, `binary` the program file of guards (default: the running binary).
+/// Kills the orphaned guards of this data directory and returns their number. `known` is the PID of
+/// this daemon's guard, and `binary` is the guard executable (by default the running binary).
 pub fn end_strays(data_dir: &Path, known: Option<u32>, binary: Option<&Path>) -> usize {
     let Some(data_dir) = real_path(data_dir) else { return 0 };
     let looked = Place::new(&data_dir, None).and_then(|place| place.inhabitants());
@@ -39,25 +39,25 @@ fn own_exe() -> io::Result<String> {
     exe_of(std::process::id().cast_signed())
 }
 
-/// The path without links, also when the directory itself is absent.
+/// Returns the path without symlinks, even if the directory itself does not exist.
 fn real_path(data_dir: &Path) -> Option<PathBuf> {
     let beside = || Some(fs::canonicalize(data_dir.parent()?).ok()?.join(data_dir.file_name()?));
     fs::canonicalize(data_dir).ok().or_else(beside)
 }
 
-/// Ends a process if it is a stray guard; one that cannot be read is left alone.
+/// Kills the process if it is an orphaned guard. A process that cannot be read is left alone.
 fn end(pid: i32, data_dir: &Path, exe: &str) -> bool {
     let Some(target) = Pid::from_raw(pid).filter(|_| is_called_guard(pid)) else { return false };
     if let Ok(Some(legacy)) = LegacyGuard::open(pid) {
         return legacy.guards(data_dir) && !legacy.has_postmaster() && legacy.kill().is_ok();
     }
-    // Held first: its pid cannot pass to another process from here on.
+    // Open the pidfd first, so that a reused PID is never signaled.
     let Ok(held) = pidfd_open(target, PidfdFlags::empty()) else { return false };
     let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && guards_nobody(pid, data_dir);
     is_stray && pidfd_send_signal(held, Signal::KILL).is_ok()
 }
 
-/// True when the process is called `guard`: a cheap first filter, no proof.
+/// Returns true if the first argument of the process is `guard`. This is only a cheap first filter.
 pub(crate) fn is_called_guard(pid: i32) -> bool {
     let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     words.split(|byte| *byte == 0).nth(1) == Some(b"guard")
@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
 
-    /// A guard is known by the path that the kernel shows, and by its program.
+    /// A guard is identified by the path that the kernel reports and by its executable.
     #[test]
     fn a_data_directory_has_its_real_path_also_when_it_is_gone() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,14 +1,16 @@
-//! A process that the guard holds, so that another one with the same pid is not taken for it.
+//! A process that the guard tracks by pidfd, so that a later process with the same PID is not
+//! mistaken for it.
 use std::os::fd::OwnedFd;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-/// One process, or none. A process that could not be held does not count as ended.
+/// A tracked process, or none. A process for which no pidfd could be opened is not considered to
+/// have exited.
 #[derive(Default)]
 pub struct Watched {
-    /// Pid of the process; 0: none.
+    /// PID of the process, or 0 if there is none.
     pub pid: u32,
     held: Option<OwnedFd>,
     gone: bool,
@@ -25,7 +27,7 @@ impl Watched {
         i32::try_from(self.pid).ok().and_then(Pid::from_raw)
     }
 
-    /// True when the kernel reports that it has ended; no other answer counts.
+    /// Returns true only if the kernel reports that the process has exited.
     pub fn is_gone(&mut self) -> bool {
         if !self.gone && self.held.is_none() {
             self.hold();
@@ -33,7 +35,7 @@ impl Watched {
         self.gone || self.held.as_ref().is_some_and(has_ended)
     }
 
-    /// Signals it if it is held.
+    /// Signals the process if its pidfd is open.
     pub fn signal(&self, signal: Signal) {
         if let Some(held) = &self.held {
             pidfd_send_signal(held, signal).ok();
@@ -63,11 +65,11 @@ fn has_ended(held: &OwnedFd) -> bool {
 mod tests {
     use super::*;
 
-    /// Its server would count as stopped while it writes on. Promise P1.
+    /// Otherwise a server would be considered stopped while it continues to write. Promise P1.
     #[test]
     fn a_process_that_cannot_be_held_has_not_ended() {
         let looks = || {
-            // The kernel refuses a pidfd for a thread that is not its process's first.
+            // The kernel refuses to open a pidfd for a thread other than the main thread.
             let thread = rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs();
             Watched::new(thread).is_gone()
         };

@@ -1,9 +1,9 @@
-//! The guard: a process that stops PostgreSQL when the deadline of its permission to write passes.
+//! The guard: a process that stops PostgreSQL when its permission to write expires.
 //!
-//! It depends on as little as possible: no network, no disk, no allocation once it runs, memory
-//! locked, a session of its own, and it ignores the signals that can be ignored. All its input is
-//! one shared page; its action is `Guard::fence`. It ends when it is disarmed and its daemon has
-//! ended or lets it end.
+//! The guard depends on as little as possible. It uses no network or disk, does not allocate once
+//! it is running, locks its memory, runs in its own session and ignores termination signals where
+//! it can. Its only input is one shared page, and its only action is `Guard::fence`. It exits when
+//! it is disarmed and its daemon has either exited or told it to exit.
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -23,21 +23,22 @@ use crate::os::clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
 
-/// Time for an immediate shutdown of PostgreSQL before it is killed, in ms.
+/// Grace period for an immediate shutdown of PostgreSQL before SIGKILL is sent, in ms.
 const QUIT_MS: Millis = 300;
-/// Pause between two polls while a process is to be stopped.
+/// Poll interval while processes are being stopped.
 const FENCING_PAUSE: Duration = Duration::from_millis(20);
-/// Pause between two polls once all is stopped and no daemon is left that could start a server.
+/// Poll interval once everything is stopped and no daemon is left that could start a server.
 const FENCED_PAUSE: Duration = Duration::from_millis(100);
-/// Pause between two polls of a deadline, in ms; also the longest delay after which a moved one is
-/// seen.
+/// Poll interval while armed, in ms. This is also the longest delay before a moved deadline is
+/// noticed.
 const ARMED_PAUSE_MS: Millis = 100;
-/// Pause between two polls while disarmed; a change wakes the guard.
+/// Poll interval while disarmed. A change to the page wakes the guard earlier.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
-/// Interval of searches for a postmaster to watch, in ms.
+/// Interval between searches for a postmaster to watch, in ms.
 const SEARCH_MS: Millis = 1_000;
 
-/// `surus guard`: never returns. Started by the daemon, with the page as file descriptor 3.
+/// Entry point of `surus guard`. The daemon starts it with the shared page as file descriptor 3.
+/// Never returns.
 pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
     let code = match Guard::new() {
         Ok(mut guard) => {
@@ -53,15 +54,16 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
     std::process::exit(code)
 }
 
-/// Leaves the daemon's session, ignores signals and locks its memory; each step is a best effort.
+/// Leaves the daemon's session, ignores signals and locks the process's memory. Each step is best
+/// effort.
 fn withdraw() {
-    // Where the kernel schedules by sessions, a priority counts only within one, and each process of PostgreSQL has its
-    // own. Source: sched(7), "The autogroup feature".
+    // With autogroup scheduling, a nice value applies only within a session, and each PostgreSQL
+    // process has its own session. Source: sched(7), "The autogroup feature".
     if setsid().is_ok() {
         std::fs::write("/proc/self/autogroup", "-20").ok();
     }
     for signal in [libc::SIGTERM, libc::SIGHUP, libc::SIGINT, libc::SIGPIPE, libc::SIGQUIT] {
-        // SAFETY: ignoring a signal installs no code.
+        // SAFETY: ignoring a signal installs no handler.
         unsafe { libc::signal(signal, libc::SIG_IGN) };
     }
     std::env::set_current_dir("/").ok();
@@ -71,36 +73,38 @@ fn withdraw() {
     mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).ok();
 }
 
-/// Progress of a stop of PostgreSQL.
+/// Progress of stopping PostgreSQL.
 struct Fence {
     deadline: Millis,
     began: Millis,
-    /// A process was found since the last complete search that found none.
+    /// Whether a process has been found since the last complete scan that found none.
     found: bool,
-    /// The first stop is done: new processes are killed at once.
+    /// Whether the first stop is complete. After that, new processes are killed immediately.
     finished: bool,
-    /// The last complete search, if it found nothing after that.
+    /// The last complete scan, if it came after the first stop and found nothing.
     quiet: Option<Quiet>,
 }
 
 impl Fence {
-    /// True while PostgreSQL may end by itself; a server that appears after the first stop may not.
+    /// Returns true during the grace period in which PostgreSQL may shut down by itself. A server
+    /// that appears after the first stop gets no grace period.
     fn is_patient(&self, now: Millis) -> bool {
         !self.finished && now < self.began + QUIT_MS
     }
 }
 
-/// A complete search that found no process to stop.
+/// A complete scan that found no process to stop.
 #[derive(Clone, Copy)]
 struct Quiet {
     began: Millis,
-    /// Number of the newest process then.
+    /// PID of the newest process at the time of the scan.
     newest: u64,
 }
 
 impl Quiet {
-    /// True while no server can write that was not there: a postmaster starts processes of its own before it accepts a
-    /// client. For a second at most: a process that is restored from an image may have any number.
+    /// Returns true while no new server can be writing. A postmaster forks child processes before
+    /// it accepts a client, which changes the newest PID. The result is valid for at most one
+    /// second, because a process restored from a checkpoint image may have any PID.
     fn lasts(self, newest: Option<u64>, now: Millis) -> bool {
         newest == Some(self.newest) && now < self.began + SEARCH_MS
     }
@@ -118,7 +122,8 @@ struct Guard {
 
 impl Guard {
     fn new() -> io::Result<Guard> {
-        // SAFETY: the daemon put the page there; whatever else it is, it is only read.
+        // SAFETY: the daemon passes the page as this descriptor. If it is anything else, it is only
+        // read.
         let page = Memory::open(unsafe { BorrowedFd::borrow_raw(GUARD_FD) })?;
         let mut path = [0; PATH_BYTES_MAX];
         let path_bytes = page.read_path(&mut path);
@@ -129,7 +134,7 @@ impl Guard {
     }
 
     fn run(&mut self) {
-        // Runs the code once, so that it is in memory before it is needed.
+        // Run this code once, so that it is paged in before it is needed.
         self.scan.postmaster();
         Watched::new(number(getpid())).is_gone();
         let timer = ResumeTimer::new();
@@ -155,7 +160,8 @@ impl Guard {
         }
     }
 
-    /// The clock first: a deadline that was moved while this process did not run is never old.
+    /// Reads the clock before the grant, so that a deadline that was extended while this process
+    /// was not scheduled never appears expired.
     fn time_and_grant(&self, time: impl FnOnce() -> Millis) -> (Millis, Grant) {
         (time(), self.page.grant())
     }
@@ -171,8 +177,8 @@ impl Guard {
         }
     }
 
-    /// Holds the postmaster that the daemon holds, from the first poll on, and follows its working
-    /// directory.
+    /// Tracks the same postmaster as the daemon, starting with the first poll, and follows its
+    /// working directory.
     fn follow_server(&mut self) {
         let (told, start) = self.page.server();
         let is_new = told != 0 && (told != self.postmaster.pid || self.postmaster.is_gone());
@@ -191,12 +197,13 @@ impl Guard {
     fn watch(&mut self, server: Watched) {
         self.postmaster = server;
         self.exit_signal.address(self.postmaster.pid);
-        // In this order the new one never counts as dead.
+        // This order ensures that the new postmaster is never reported as dead.
         self.page.postmaster_dead.store(0, SeqCst);
         self.page.postmaster_pid.store(self.postmaster.pid, SeqCst);
     }
 
-    /// Checks the deadline once; returns the time to sleep. A stop that was begun is finished.
+    /// Checks the deadline once and returns the time to sleep. A stop that has started is always
+    /// completed.
     fn look(&mut self, grant: Grant, now: Millis) -> Duration {
         if let Some(Fence { deadline, finished: false, .. }) = self.fence {
             return self.fence(deadline, now);
@@ -213,13 +220,15 @@ impl Guard {
         Duration::from_millis((grant.deadline() - now).min(ARMED_PAUSE_MS))
     }
 
-    /// Stops PostgreSQL: immediate shutdown first, then SIGKILL; processes that appear later are
-    /// killed at once. Once all is stopped, nothing is searched while no process begins.
+    /// Stops PostgreSQL with an immediate shutdown, followed by SIGKILL. Processes that appear
+    /// later are killed immediately. Once everything is stopped, scans are skipped until a new
+    /// process starts.
     fn fence(&mut self, deadline: Millis, now: Millis) -> Duration {
         let fresh = Fence { deadline, began: now, found: false, finished: false, quiet: None };
         let fence = self.fence.get_or_insert(fresh);
         let rest = if self.daemon.is_gone() { FENCED_PAUSE } else { FENCING_PAUSE };
-        // Before the search: a process that begins meanwhile is a reason for the next one.
+        // Read this before the scan, so that a process that starts during the scan triggers another
+        // one.
         let newest = self.scan.newest_process();
         if fence.quiet.is_some_and(|quiet| quiet.lasts(newest, now)) && self.postmaster.is_gone() {
             return rest;
@@ -227,7 +236,7 @@ impl Guard {
         let patient = fence.is_patient(now);
         let signal = if patient { Signal::QUIT } else { Signal::KILL };
         let seen = self.scan.signal_all(signal);
-        // The held postmaster counts also where the search does not find it.
+        // Signal the tracked postmaster even if the scan did not find it.
         let lives = !self.postmaster.is_gone();
         if lives {
             self.postmaster.signal(signal);

@@ -1,21 +1,23 @@
-//! A timer of the kernel that lets the guard go on when it was stopped, as by `pkill -STOP surus`. SIGSTOP cannot be
-//! ignored, but SIGCONT ends it, whoever sends that. Source: signal(7), timer_create(2).
+//! A kernel timer that resumes the guard after it was stopped, for example by `pkill -STOP surus`.
+//! SIGSTOP cannot be ignored, but SIGCONT from any sender resumes the process. Source: signal(7),
+//! timer_create(2).
 use std::time::Duration;
 
-/// Time by which a poll may be late before the signal comes, and between two signals.
+/// How late a poll may be before the signal is sent. Also the interval between signals.
 const LATE: Duration = Duration::from_millis(50);
 
-/// The timer; `None` where the kernel gave none.
+/// The timer, or `None` if the kernel could not create one.
 pub struct ResumeTimer(Option<libc::timer_t>);
 
-/// A timer whose signal is ignored does not repeat it.
+/// An empty handler. A timer does not repeat a signal that is ignored.
 extern "C" fn on_continue(_: libc::c_int) {}
 
 impl ResumeTimer {
-    /// A timer that is not set yet. It counts the time in which the host is suspended, as deadlines do: its signal also
-    /// ends the guard's sleep when the host goes on.
+    /// Creates a timer that is not yet armed. Like deadlines, it includes the time during which the
+    /// host is suspended, so its signal also interrupts the guard's sleep when the host resumes.
     pub fn new() -> ResumeTimer {
-        // SAFETY: plain system calls on values of this frame, for which all zeros are valid; the handler does nothing.
+        // SAFETY: plain system calls on local values for which all zeros are valid. The handler
+        // does nothing.
         unsafe {
             libc::signal(libc::SIGCONT, on_continue as *const () as libc::sighandler_t);
             let (mut event, mut timer): (libc::sigevent, libc::timer_t) = std::mem::zeroed();
@@ -25,17 +27,18 @@ impl ResumeTimer {
         }
     }
 
-    /// False where the kernel gave none.
+    /// Returns false if the kernel could not create the timer.
     pub fn works(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Has the signal sent unless this is called again soon after `pause`. No allocation.
+    /// Arranges for SIGCONT to be sent unless this is called again shortly after `pause` has
+    /// elapsed. Does not allocate.
     pub fn expect_within(&self, pause: Duration) {
         let Some(timer) = self.0 else { return };
         let times =
             libc::itimerspec { it_value: timespec(pause + LATE), it_interval: timespec(LATE) };
-        // SAFETY: the timer is never deleted, and the old value is not asked for.
+        // SAFETY: the timer is never deleted, and the old value is not requested.
         unsafe { libc::timer_settime(timer, 0, &times, std::ptr::null_mut()) };
     }
 }

@@ -1,11 +1,11 @@
-//! Search for all PostgreSQL processes of one data directory, and signals to them, without
-//! allocation.
+//! Finds and signals all PostgreSQL processes of one data directory without allocating.
 //!
-//! Backends call setsid, so a signal to a process group does not reach them; but the postmaster
-//! changes into its data directory and everything it forks stays there, also when the directory is
-//! renamed or its file system taken off the tree: so the directory counts by its path and by the
-//! file that it is. Asking for `/proc/PID/cwd` asks the kernel only: a hung disk cannot make the
-//! guard wait. An unreadable process does not count as absent: see [`Found::sure`].
+//! Backends call setsid, so a signal to a process group does not reach them. However, the
+//! postmaster changes into its data directory, and every process that it forks stays there, even if
+//! the directory is renamed or its file system is lazily unmounted. The directory is therefore
+//! matched both by path and by file identity. Reading `/proc/PID/cwd` involves only the kernel, so
+//! a hung disk cannot block the guard. A process that cannot be read is not assumed to be absent:
+//! see [`Found::sure`].
 use std::cell::Cell;
 use std::ffi::CStr;
 use std::io::{self, Write};
@@ -22,29 +22,30 @@ use super::shared_page::PATH_BYTES_MAX;
 use crate::postgres::process::backends::DirId;
 use surus_pure::config::is_server_name;
 
-/// The kernel appends this to the path of a directory that was removed.
+/// Suffix that the kernel appends to the path of a removed directory.
 const DELETED: &[u8] = b" (deleted)";
 
-/// An open `/proc` and the data directory to look for.
+/// An open `/proc` and the data directory to search for.
 pub struct Scan {
     proc: OwnedFd,
     root: Option<DirId>,
-    /// Working directory of the postmaster that is watched, whatever the path leads to by now.
+    /// Identity of the watched postmaster's working directory, regardless of what the path refers
+    /// to now.
     dir: Cell<Option<DirId>>,
     path: [u8; PATH_BYTES_MAX],
     path_bytes: usize,
 }
 
-/// Outcome of a search.
+/// Result of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
     /// Number of processes found.
     pub count: usize,
-    /// False when a process could not be read: it may belong to the data directory.
+    /// False if a process could not be read and may therefore belong to the data directory.
     pub sure: bool,
 }
 
-/// Verdict on one process.
+/// Result of checking one process.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Looked {
     Yes,
@@ -60,8 +61,8 @@ impl Scan {
         Ok(Scan { proc, root, dir: Cell::new(None), path, path_bytes })
     }
 
-    /// Counts the working directory of this process, too, from now on; `/` is ignored, where a
-    /// server works that has just begun.
+    /// Also matches the working directory of process `pid` from now on. Ignores `/`, which is the
+    /// working directory of a server that has only just started.
     pub fn follow(&self, pid: Pid) {
         let mut name = [0; 32];
         let Some(name) = file_name(&mut name, pid, "cwd") else { return };
@@ -92,7 +93,8 @@ impl Scan {
         found
     }
 
-    /// Number that changes whenever a process begins; `None`: the kernel does not show it.
+    /// Returns the last allocated PID, which changes whenever a process starts, or `None` if the
+    /// kernel does not expose it.
     pub fn newest_process(&self) -> Option<u64> {
         let name = c"sys/kernel/ns_last_pid";
         let file = openat(&self.proc, name, OFlags::CLOEXEC, Mode::empty()).ok()?;
@@ -106,7 +108,8 @@ impl Scan {
         self.visit(|scan, pid| scan.signal(pid, signal))
     }
 
-    /// The postmaster: the process of the data directory whose parent is not one.
+    /// Returns the postmaster: the process of the data directory whose parent does not belong to
+    /// it.
     pub fn postmaster(&self) -> Option<Pid> {
         let mut postmaster = None;
         self.visit(|scan, pid| {
@@ -117,15 +120,15 @@ impl Scan {
         postmaster
     }
 
-    /// True when the process can be PostgreSQL and started at this time (clock ticks since boot),
-    /// as far as that can be read.
+    /// Returns true if the process may be PostgreSQL and started at `start` (clock ticks since
+    /// boot). Unreadable attributes are assumed to match.
     pub fn is_server_since(&self, pid: Pid, start: u64) -> bool {
         let started = self.number_in_stat(pid, START_FIELD);
         self.is_server(pid) != Looked::No && started.is_none_or(|at| at == start)
     }
 
-    /// Holds the process, checks it again, then signals it: its pid may have been reused in
-    /// between. Without a free descriptor it is signalled by its pid.
+    /// Opens a pidfd, checks the process again and then signals it, because its PID may have been
+    /// reused since the scan. Falls back to signaling by PID if no descriptor is available.
     fn signal(&self, pid: Pid, signal: Signal) {
         match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(held) if self.is_target(pid) == Looked::Yes => {
@@ -147,7 +150,8 @@ impl Scan {
         }
     }
 
-    /// Judges by the process name; without a free descriptor to read that, by the program file.
+    /// Checks the process name. If no descriptor is available to read it, checks the executable
+    /// instead.
     fn is_server(&self, pid: Pid) -> Looked {
         let mut buffer = [0; 64];
         match self.read(pid, "comm", &mut buffer) {
@@ -194,8 +198,8 @@ impl Scan {
         }
     }
 
-    /// Verdict on an unreadable process: not PostgreSQL of this directory where it belongs to
-    /// another account and the guard is not root; else unknown.
+    /// Classifies an unreadable process. It is not a match if it belongs to another OS user and the
+    /// guard is not root. Otherwise the result is unknown.
     fn unless_foreign(&self, pid: Pid) -> Looked {
         let own = rustix::process::geteuid();
         let mut name = [0; 32];
@@ -215,7 +219,8 @@ impl Scan {
     fn number_in_stat(&self, pid: Pid, field: usize) -> Option<u64> {
         let mut buffer = [0; 512];
         let stat = self.read(pid, "stat", &mut buffer).ok()?;
-        // The name in parentheses may hold anything; the fields follow the last one.
+        // The name in parentheses may contain any character, so the fields start after the last
+        // parenthesis.
         let close = stat.iter().rposition(|byte| *byte == b')')?;
         let field = stat.get(close + 1..)?.split(|byte| *byte == b' ').nth(field)?;
         std::str::from_utf8(field).ok()?.parse().ok()
@@ -230,7 +235,7 @@ impl Scan {
     }
 }
 
-/// Fields of /proc/PID/stat, counted from the blank after the name.
+/// Field indexes in /proc/PID/stat, counted from the space after the name.
 const PARENT_FIELD: usize = 2;
 const START_FIELD: usize = 20;
 
@@ -238,7 +243,7 @@ fn said(yes: bool) -> Looked {
     if yes { Looked::Yes } else { Looked::No }
 }
 
-/// True when the error means that the process has ended; no other error does.
+/// Returns true only for the errors that mean that the process has exited.
 fn is_gone(error: Errno) -> bool {
     matches!(error, Errno::NOENT | Errno::SRCH)
 }
@@ -263,7 +268,7 @@ mod tests {
     use crate::postgres::Server;
     use crate::postgres::testing::Process;
 
-    /// Another cluster's server goes on.
+    /// The server of another cluster must keep running.
     #[test]
     fn only_servers_of_the_data_directory_are_found() {
         let home = tempfile::tempdir().expect("a directory");
@@ -280,7 +285,8 @@ mod tests {
             found
         };
         let found = looks();
-        // There a server works before it changes to its data directory, and so do others.
+        // A server runs in `/` until it changes to its data directory, and so do unrelated
+        // processes.
         let beginning = Server { data_dir: "/".into(), ..Server::example(&real.join("third")) };
         let beginning = Process::start(&beginning, "postgres", "");
         scan.follow(Pid::from_raw(beginning.pid()).expect("it runs"));

@@ -1,7 +1,8 @@
-//! The page that daemon and guard share: atomics only, so that neither ever waits for the other.
+//! The memory page that the daemon and the guard share. It contains only atomics, so neither
+//! process ever waits for the other.
 //!
-//! The grant, one word, holds the epoch that may write and its deadline. It is read and replaced as
-//! a whole, so that a deadline never stands beside another epoch.
+//! The grant is a single word that holds the epoch that may write and its deadline. It is read and
+//! replaced atomically, so a deadline is never paired with the wrong epoch.
 use std::io;
 use std::mem::offset_of;
 use std::os::fd::AsFd;
@@ -17,59 +18,63 @@ use rustix::thread::futex;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
 
-/// First word of the page.
+/// Magic number in the first word of the page.
 const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");
-/// Layout of the page; a guard of another layout is replaced. The daemon that replaces it reads its grant: from layout
-/// 2 on fields are added at the end, and none is moved or gets another meaning.
+/// Layout version of the page. A guard with another layout is replaced, and the replacing daemon
+/// reads its grant. From layout 2 on, fields may therefore only be appended, and none may move or
+/// change its meaning.
 const VERSION: u32 = 2;
 const VERSION_MIN: u32 = 2;
 /// Size of the page in bytes.
 pub const SIZE: usize = 4096;
-/// Longest path of a data directory.
+/// Maximum length of the data directory path, in bytes.
 pub const PATH_BYTES_MAX: usize = 2048;
 /// Prefix of the link that the kernel shows for the page's file descriptor.
 pub const LINK_PREFIX: &[u8] = b"/memfd:surus-guard";
 
-/// The page. All zeros are valid: disarmed, no processes.
+/// The shared page. An all-zero page is valid and means disarmed, with no processes.
 #[repr(C)]
 pub struct Page {
     magic: AtomicU64,
     version: AtomicU32,
-    /// Counter that the daemon raises after a change, to wake the guard.
+    /// Sequence number that the daemon increments after a change, to wake the guard.
     bell: AtomicU32,
-    /// Written by the daemon: its pid.
+    /// The daemon's PID. Written by the daemon.
     pub daemon_pid: AtomicU32,
-    /// Written by the daemon: 1 lets the guard end as soon as it is disarmed, else 0.
+    /// 1 if the guard should exit as soon as it is disarmed, otherwise 0. Written by the daemon.
     pub end: AtomicU32,
     grant: AtomicU64,
-    /// The grant's epoch in full; the grant itself holds only a part of it.
+    /// The full epoch of the grant. The grant itself holds only part of it.
     pub epoch: AtomicU64,
-    /// Written by the guard, as all up to `postmaster_dead`: its pid; 0 until it runs.
+    /// The guard's PID, or 0 until it is running. The guard writes this field and all fields up to
+    /// `postmaster_dead`.
     pub guard_pid: AtomicU32,
-    /// The bell that was acknowledged last.
+    /// The most recently acknowledged sequence number.
     heard: AtomicU32,
-    /// CLOCK_BOOTTIME in milliseconds of its last poll.
+    /// Time of the guard's last poll (CLOCK_BOOTTIME, ms).
     pub heartbeat: AtomicU64,
-    /// Number of times that it stopped PostgreSQL.
+    /// Number of times that the guard has stopped PostgreSQL.
     pub fenced_count: AtomicU64,
-    /// Duration of the last stop in milliseconds, from the deadline to the end of the last process;
-    /// 0: none yet.
+    /// Duration of the last stop in milliseconds, from the deadline to the exit of the last
+    /// process, or 0 if there was none.
     pub fence_last_ms: AtomicU64,
-    /// Pid of the postmaster that it watches; 0: none.
+    /// PID of the postmaster that the guard is watching, or 0 if there is none.
     pub postmaster_pid: AtomicU32,
-    /// 1 when the process `postmaster_pid` has ended, else 0.
+    /// 1 if the process `postmaster_pid` has exited, otherwise 0.
     pub postmaster_dead: AtomicU32,
-    /// Written by the daemon: pid of the postmaster that it holds; 0: none. `server_start` is its
-    /// start in clock ticks since boot.
+    /// PID of the postmaster that the daemon is tracking, or 0 if there is none. `server_start` is
+    /// its start time in clock ticks since boot. Written by the daemon.
     server_pid: AtomicU32,
     server_start: AtomicU64,
-    /// Random number drawn when the page was made, which tells this guard from every other process.
+    /// Random number generated when the page is created. It distinguishes this guard from every
+    /// other process.
     pub nonce: AtomicU64,
     path_bytes: AtomicU32,
     path: [AtomicU8; PATH_BYTES_MAX],
-    /// Written by the guard: 1 while the kernel continues it after SIGSTOP, else 0.
+    /// 1 if the kernel will resume the guard after SIGSTOP, otherwise 0. Written by the guard.
     pub has_resume_timer: AtomicU32,
-    /// Written by the guard: 1 while the kernel signals PostgreSQL when it ends after its daemon, else 0.
+    /// 1 if the kernel will signal PostgreSQL when the guard exits after its daemon, otherwise 0.
+    /// Written by the guard.
     pub has_exit_signal: AtomicU32,
 }
 
@@ -81,19 +86,19 @@ impl Page {
         Grant::of_word(self.grant.load(SeqCst))
     }
 
-    /// False for the page of a guard that another version of Surus started.
+    /// Returns false if the page has the layout of another Surus version.
     pub fn is_current(&self) -> bool {
         self.version.load(SeqCst) == VERSION
     }
 
-    /// Replaces the grant, whatever it was.
+    /// Replaces the grant unconditionally.
     pub fn set_grant(&self, grant: Grant) {
         self.grant.store(grant.word(), SeqCst);
     }
 
-    /// Moves the deadline of a live grant of this epoch, either way ([`Grant::moved`]); `false`
-    /// where this epoch is not armed. From any thread; a system call only where the deadline comes
-    /// nearer.
+    /// Moves the deadline of the active grant of `epoch` earlier or later ([`Grant::moved`]).
+    /// Returns `false` if that epoch is not armed. Can be called from any thread, and makes a
+    /// system call only if the deadline moves earlier.
     pub fn move_deadline(&self, epoch: u64, deadline: Millis) -> bool {
         let moved = |word| Grant::of_word(word).moved(epoch, deadline).map(Grant::word);
         let before = self.grant.fetch_update(SeqCst, SeqCst, moved);
@@ -103,49 +108,50 @@ impl Page {
         before.is_ok()
     }
 
-    /// The postmaster that the daemon holds, 0 for none, and its start in clock ticks since boot.
+    /// Returns the PID of the postmaster that the daemon is tracking (0 if there is none) and its
+    /// start time in clock ticks since boot.
     pub fn server(&self) -> (u32, u64) {
         let pid = self.server_pid.load(SeqCst);
         let start = self.server_start.load(SeqCst);
         if self.server_pid.load(SeqCst) == pid { (pid, start) } else { (0, 0) }
     }
 
-    /// Names the postmaster that the guard is to hold.
+    /// Sets the postmaster that the guard should track.
     pub fn set_server(&self, pid: u32, start: u64) {
         self.server_pid.store(0, SeqCst);
         self.server_start.store(start, SeqCst);
         self.server_pid.store(pid, SeqCst);
     }
 
-    /// Wakes the guard; returns the number to pass to [`Page::has_heard`].
+    /// Wakes the guard and returns the sequence number to pass to [`Page::has_heard`].
     pub fn ring(&self) -> u32 {
         let bell = self.bell.fetch_add(1, SeqCst).wrapping_add(1);
         futex::wake(&self.bell, futex::Flags::empty(), u32::MAX).ok();
         bell
     }
 
-    /// The guard's acknowledgement of everything written before this bell.
+    /// Acknowledges, on behalf of the guard, everything written before this sequence number.
     pub fn hear(&self, bell: u32) {
         self.heard.store(bell, SeqCst);
     }
 
-    /// True when the guard has read everything written before this ring.
+    /// Returns true if the guard has read everything written before this sequence number.
     pub fn has_heard(&self, ring: u32) -> bool {
         self.heard.load(SeqCst).wrapping_sub(ring) < u32::MAX / 2
     }
 
-    /// The present bell; read it before the rest of the page.
+    /// Returns the current sequence number. Read it before the rest of the page.
     pub fn bell(&self) -> u32 {
         self.bell.load(SeqCst)
     }
 
-    /// Sleeps until the bell differs from `bell`, at most for `most`.
+    /// Sleeps until the sequence number differs from the given one or the timeout expires.
     pub fn sleep(&self, bell: u32, most: Duration) {
         let Ok(most) = most.try_into() else { return };
         futex::wait(&self.bell, futex::Flags::empty(), bell, Some(&most)).ok();
     }
 
-    /// Copies the data directory's path into `to` and answers with its length. No allocation.
+    /// Copies the data directory path into `to` and returns its length. Does not allocate.
     pub fn read_path(&self, to: &mut [u8; PATH_BYTES_MAX]) -> usize {
         let length = (self.path_bytes.load(SeqCst) as usize).min(PATH_BYTES_MAX);
         for (byte, from) in to.iter_mut().zip(&self.path).take(length) {
@@ -154,7 +160,7 @@ impl Page {
         length
     }
 
-    /// The data directory's path.
+    /// Returns the data directory path.
     pub fn path(&self) -> Vec<u8> {
         let mut path = [0; PATH_BYTES_MAX];
         let length = self.read_path(&mut path);
@@ -178,34 +184,34 @@ impl Page {
     }
 }
 
-/// A mapped page.
+/// A memory mapping of the shared page.
 pub struct Memory(NonNull<Page>);
 
-// SAFETY: the page consists of atomics, and stays mapped until the drop.
+// SAFETY: the page consists of atomics and stays mapped until this value is dropped.
 unsafe impl Send for Memory {}
 // SAFETY: as above.
 unsafe impl Sync for Memory {}
 
 impl Memory {
-    /// A new page for this data directory, and the descriptor that the guard inherits.
+    /// Creates a page for this data directory. Also returns the descriptor that the guard inherits.
     pub fn create(data_dir: &[u8]) -> io::Result<(Memory, std::os::fd::OwnedFd)> {
         let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
         let fd = memfd_create(c"surus-guard", flags)?;
         ftruncate(&fd, SIZE as u64)?;
-        // No process can shorten it: a guard must not die from a missing page.
+        // Seal the size, so that no process can crash the guard by truncating the page.
         fcntl_add_seals(&fd, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         let memory = Memory::map(&fd)?;
         memory.inscribe(data_dir)?;
         Ok((memory, fd))
     }
 
-    /// An existing page of this version, if that is what the descriptor is.
+    /// Maps an existing page. Fails unless the descriptor refers to a page with the current layout.
     pub fn open(fd: impl AsFd) -> io::Result<Memory> {
         let memory = Memory::open_any(fd)?;
         if memory.is_current() { Ok(memory) } else { Err(not_ours()) }
     }
 
-    /// As [`Memory::open`], also for the page of a guard of another version.
+    /// Like [`Memory::open`], but also accepts the page of a guard of another version.
     pub fn open_any(fd: impl AsFd) -> io::Result<Memory> {
         if fstat(&fd)?.st_size != SIZE as i64 {
             return Err(not_ours());
@@ -219,7 +225,7 @@ impl Memory {
 
     fn map(fd: impl AsFd) -> io::Result<Memory> {
         let protection = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: a new mapping at an address of the kernel's choice touches nothing that exists.
+        // SAFETY: a new mapping at an address chosen by the kernel does not affect existing memory.
         let page =
             unsafe { mmap(std::ptr::null_mut(), SIZE, protection, MapFlags::SHARED, fd, 0)? };
         let page = NonNull::new(page.cast()).ok_or_else(not_ours)?;
@@ -231,14 +237,15 @@ impl std::ops::Deref for Memory {
     type Target = Page;
 
     fn deref(&self) -> &Page {
-        // SAFETY: mapped, aligned to a page, large enough, and every bit pattern is valid.
+        // SAFETY: the memory is mapped, page-aligned and large enough, and every bit pattern is
+        // valid.
         unsafe { self.0.as_ref() }
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        // SAFETY: the mapping is ours, and no reference outlives this value.
+        // SAFETY: this value owns the mapping, and no reference outlives it.
         unsafe { munmap(self.0.as_ptr().cast(), SIZE).ok() };
     }
 }

@@ -1,9 +1,12 @@
-//! `/dev/watchdog`, the last resort behind the guard: for a kernel or hypervisor that stops
-//! everything, guard included. Its arithmetic stands in [`crate::pure::watchdog`].
+//! Drives `/dev/watchdog`, the last resort behind the guard. It covers a kernel or hypervisor that
+//! stalls everything, including the guard. The timing calculations are in
+//! [`crate::pure::watchdog`].
 //!
-//! It is fed only by an answered renewal, and resets the machine before the lease is over. The guard stops
-//! PostgreSQL earlier still, so that a host that only lost the others is not reset. Closed with the magic `V`, it stands down; closed without
-//! (a killed daemon), it goes on counting, and the machine resets unless the daemon is back.
+//! The device is fed only after an acknowledged lease renewal, and it resets the machine before the
+//! lease expires. The guard stops PostgreSQL even earlier, so that a host that has merely lost
+//! contact with its peers is not reset. Closing the device with the magic `V` disarms it. If it is
+//! closed without that (the daemon was killed), it keeps running and resets the machine unless the
+//! daemon comes back in time.
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
@@ -17,33 +20,35 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::WatchdogView;
 use surus_pure::watchdog::{Countdown, Mode};
 
-/// `_IOWR('W', 6, int)`: set the timeout in seconds; the driver answers what it took.
+/// `_IOWR('W', 6, int)`: sets the timeout in seconds. The driver returns the value that it actually
+/// uses.
 const WDIOC_SETTIMEOUT: libc::c_ulong = 0xC004_5706;
 
-/// The kernel's notes on watchdog devices, one directory each.
+/// The sysfs directory with one subdirectory of attributes per watchdog device.
 const NOTES: &str = "/sys/class/watchdog";
-/// Bit of `bootstatus` (WDIOF_CARDRESET): the device reset the machine before this boot.
+/// The `bootstatus` bit (WDIOF_CARDRESET) that indicates that the device caused the last reset.
 const HAS_RESET: u32 = 0x20;
 
-/// An open device that counts.
+/// An open, running watchdog device.
 pub struct Watchdog {
     device: File,
-    /// Its section of the file.
+    /// The `watchdog` section of the configuration.
     config: config::Watchdog,
-    /// The timeout that the device took.
+    /// The timeout that the device accepted.
     countdown: Countdown,
-    /// The timeout that it has now, in s; shorter after a late answer.
+    /// The device's current timeout in seconds. It is shorter after a late renewal.
     set_s: i64,
-    /// Time at which it was opened or fed last.
+    /// When the device was opened or last fed.
     fed_at: Millis,
 }
 
 impl Watchdog {
-    /// Opens the device and sets its timeout; from now on it counts.
+    /// Opens the device, which starts it, and sets its timeout.
     ///
     /// # Errors
-    /// No device, no permission, or a ttl that leaves no time for a renewal. In automatic mode,
-    /// also a device that could not be stopped again.
+    /// Returns an error if the device is missing or not writable, or if the ttl leaves no time for
+    /// a renewal. In automatic mode, also returns an error for a device that could not be stopped
+    /// again.
     pub fn activate(config: &config::Watchdog, ttl_ms: u64) -> Result<Watchdog, Problem> {
         let path = &config.device;
         let countdown = Countdown::new(config, ttl_ms)?;
@@ -60,7 +65,7 @@ impl Watchdog {
         let wrong = |error: io::Error| problem!("watchdog.device: {}: {error}", path.display());
         let is_pipe = is_pipe(config);
         let mut options = OpenOptions::new();
-        // A pipe that nobody reads would be waited for without a limit.
+        // Without O_NONBLOCK, opening a pipe that has no reader would block forever.
         options.write(true).custom_flags(if is_pipe { libc::O_NONBLOCK } else { 0 });
         let device = options.open(path).map_err(wrong)?;
         let (config, fed_at) = (config.clone(), clock::now());
@@ -81,8 +86,8 @@ impl Watchdog {
         self.accept(seconds, took)
     }
 
-    /// Refuses a timeout that is longer than the one that was asked for, and sets the device back if the last one was
-    /// shorter.
+    /// Rejects a timeout that is longer than requested, and restores the previous timeout if that
+    /// was shorter.
     fn accept(&mut self, seconds: i64, took: i64) -> Result<(), Problem> {
         let kept = self.countdown.kept_s(seconds, took);
         self.countdown.timeout_s = kept;
@@ -99,14 +104,15 @@ impl Watchdog {
         ))
     }
 
-    /// Sets the device's timeout, which also feeds it; the one that it took, in s.
+    /// Sets the device's timeout, which also feeds it. Returns the timeout that the device
+    /// accepted, in seconds.
     fn set_timeout(&mut self, seconds: i64) -> io::Result<i64> {
         let mut value = i32::try_from(seconds).unwrap_or(i32::MAX);
         if is_pipe(&self.config) {
             self.device.write_all(format!("Ctimeout={value}\n").as_bytes())?;
         } else {
             let device = self.device.as_raw_fd();
-            // SAFETY: the request reads and writes one int behind a live pointer.
+            // SAFETY: the request reads and writes one int through a valid pointer.
             if unsafe { libc::ioctl(device, WDIOC_SETTIMEOUT as _, &raw mut value) } != 0 {
                 return Err(io::Error::last_os_error());
             }
@@ -115,7 +121,8 @@ impl Watchdog {
         Ok(self.set_s)
     }
 
-    /// Adapts the timeout to a changed ttl. False where the device is to be closed, as that leaves no time for one.
+    /// Adapts the timeout to a changed ttl. Returns false if the new ttl leaves no time for a
+    /// watchdog and the device must be closed.
     pub fn follow_ttl(&mut self, ttl_ms: u64) -> bool {
         if self.countdown.ttl_ms == ttl_ms {
             return true;
@@ -140,17 +147,17 @@ impl Watchdog {
         }
     }
 
-    /// Time in ms by which PostgreSQL has to be stopped before its lease demands it, so that the device can be closed
-    /// in time.
+    /// Returns how much earlier than the lease requires PostgreSQL must be stopped, in ms, so that
+    /// the device can be closed in time.
     pub fn reserve_ms(&self) -> u64 {
         self.countdown.reserve_ms()
     }
 
-    /// Feeds the device; call it for every answered renewal, with the deadline that the lease has by that. After a late
-    /// answer the device has a shorter timeout until the next one.
+    /// Feeds the device. Call this for every acknowledged renewal, with the resulting lease
+    /// deadline. After a late acknowledgment, the device uses a shorter timeout until the next one.
     pub fn feed(&mut self, deadline: Millis) {
         let lasts_s = self.countdown.lasts_s(deadline, clock::now());
-        let Some(seconds) = lasts_s else { return }; // It goes on counting.
+        let Some(seconds) = lasts_s else { return }; // The countdown continues.
         let before = self.set_s;
         let set = if seconds == before { Ok(before) } else { self.set_timeout(seconds) };
         let device = self.config.device.display();
@@ -169,7 +176,7 @@ impl Watchdog {
         }
     }
 
-    /// Stops the countdown by the magic close.
+    /// Disarms the device with the magic close.
     pub fn stand_down(mut self) {
         if let Err(error) = self.device.write_all(b"V") {
             tracing::error!(%error, device = %self.config.device.display(), "the watchdog goes on");
@@ -177,7 +184,7 @@ impl Watchdog {
     }
 }
 
-/// Warns, when the daemon begins, of a reset by the device before this boot.
+/// Logs a warning at daemon startup if the watchdog caused the last reset.
 pub fn tell_reset(config: &config::Watchdog) {
     if Mode::of(config) != Mode::Off && has_reset(&config.device, Path::new(NOTES)) {
         tracing::warn!(
@@ -188,13 +195,14 @@ pub fn tell_reset(config: &config::Watchdog) {
     }
 }
 
-/// True where the kernel notes that. The device is not asked: opening it starts it. Some drivers never know.
+/// Returns true if sysfs reports a watchdog reset. The device itself is not queried, because
+/// opening it would start it. Some drivers never report a reset.
 fn has_reset(device: &Path, notes: &Path) -> bool {
     let status = noted(device, notes, "bootstatus");
     status.trim().parse::<u32>().is_ok_and(|status| status & HAS_RESET != 0)
 }
 
-/// The kernel's note of this name on a device; empty where there is none.
+/// Returns a sysfs attribute of the device, or an empty string if it does not exist.
 fn noted(device: &Path, notes: &Path, note: &str) -> String {
     let device = device.canonicalize().unwrap_or_else(|_| device.to_owned());
     let name = device.file_name().unwrap_or_default().to_string_lossy();
@@ -203,8 +211,8 @@ fn noted(device: &Path, notes: &Path, note: &str) -> String {
     std::fs::read_to_string(notes.join(name).join(note)).unwrap_or_default()
 }
 
-/// Stops the device where an earlier life of this daemon has left it counting. Call it when PostgreSQL is down, or in a
-/// pause: nothing feeds it any more, and it would reset a healthy machine.
+/// Disarms a device that an earlier run of this daemon left running. Call this when PostgreSQL is
+/// down or during a pause, when nothing feeds the device and it would reset a healthy machine.
 pub fn stop_left_over(config: &config::Watchdog) {
     let can_stop = Mode::of(config) != Mode::Off && has_nowayout(config) != Some(true);
     if can_stop && stops(&config.device, &notes(config)) {
@@ -213,7 +221,8 @@ pub fn stop_left_over(config: &config::Watchdog) {
     }
 }
 
-/// True where a device counted that no process has open: one that is fed cannot be opened again.
+/// Disarms the device if it is running and no process has it open, and returns true in that case. A
+/// device that is in use cannot be opened again.
 fn stops(device: &Path, notes: &Path) -> bool {
     let open = || OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(device);
     let counts = is_active(device, notes);
@@ -224,7 +233,8 @@ fn is_active(device: &Path, notes: &Path) -> bool {
     noted(device, notes, "state").trim() == "active"
 }
 
-/// Returns whether the device keeps running after the magic close, or `None` if sysfs does not say.
+/// Returns whether the device keeps running after the magic close, or `None` if sysfs does not
+/// report that.
 pub(crate) fn has_nowayout(config: &config::Watchdog) -> Option<bool> {
     let flag = noted(&config.device, &notes(config), "nowayout");
     flag.trim().parse::<u8>().ok().map(|flag| flag != 0)
@@ -235,12 +245,13 @@ fn notes(config: &config::Watchdog) -> PathBuf {
     if is_pipe(config) { config.device.with_extension("notes") } else { NOTES.into() }
 }
 
-/// A pipe in the device's place: it is written to instead of controlled.
+/// Returns true for the testing driver, which writes commands to a pipe instead of using ioctl.
 fn is_pipe(config: &config::Watchdog) -> bool {
     config.driver == "testing"
 }
 
-/// The watchdog as it is shown: the open device, if any, and why none could be opened.
+/// Returns the published state of the watchdog: the open device, if any, or the reason why it could
+/// not be opened.
 pub fn view(
     config: &config::Watchdog,
     open: Option<&Watchdog>,
@@ -260,8 +271,8 @@ pub fn view(
     }
 }
 
-/// Reason for which a node with a required watchdog may not lead: no device, or an unfit timeout;
-/// `None`: it may.
+/// Returns the reason why a node with a required watchdog may not be the leader: an unusable device
+/// or timeout. Returns `None` if it may.
 pub fn trouble(config: &config::Watchdog, ttl_ms: u64) -> Option<String> {
     if Mode::of(config) != Mode::Required {
         return None;
@@ -269,7 +280,7 @@ pub fn trouble(config: &config::Watchdog, ttl_ms: u64) -> Option<String> {
     if let Err(problem) = Countdown::new(config, ttl_ms) {
         return Some(problem.into());
     }
-    // Not opened for this check: opening a watchdog starts it.
+    // Do not open the device for this check, because that would start it.
     rustix::fs::access(&config.device, rustix::fs::Access::WRITE_OK)
         .err()
         .map(|error| format!("watchdog.device: {}: {error}", config.device.display()))

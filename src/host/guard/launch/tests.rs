@@ -1,17 +1,18 @@
 use super::*;
 
-/// Two guards would not know of each other. Promise P1. But in a container that was started anew its pid may be the
-/// number of a thread: no guard was armed for as long as that lived.
+/// Two guards would be unaware of each other (promise P1). In a restarted container, however, the
+/// recorded PID may belong to an unrelated thread, and that must not prevent a new guard from being
+/// armed.
 #[test]
 fn a_guard_that_cannot_be_held_may_be_alive() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("guard.pid");
     let looks = |is_its_own: bool| {
-        // The kernel refuses a pidfd for a thread that is not its process's first.
+        // The kernel refuses to open a pidfd for a thread other than the main thread.
         let pid = rustix::thread::gettid().as_raw_nonzero().get();
         let own = identity(pid).expect("it can be read").expect("it runs");
         let identity = if is_its_own { own } else { "of before".into() };
-        // As 0.2.0 notes it, so that its guard is known after an upgrade.
+        // This is the format of 0.2.0, whose guard must be recognized after an upgrade.
         private_file::write(&file, &format!("{pid}\n{identity}\n7\nsurus\n")).expect("written");
         let found = find(&file).map(|found| found.is_some()).ok();
         let started = Guard::ensure(dir.path(), dir.path(), Some(Path::new("/bin/false")));
@@ -24,7 +25,7 @@ fn a_guard_that_cannot_be_held_may_be_alive() {
     assert_eq!(found, [(None, false), (Some(false), true)], "else a second one is started");
 }
 
-/// It would take the server that is started next for the one of before, and end it.
+/// Otherwise the guard would mistake the next server for the previous one and stop it.
 #[test]
 fn a_guard_that_is_disarmed_has_read_that() {
     let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
@@ -35,7 +36,8 @@ fn a_guard_that_is_disarmed_has_read_that() {
     assert!(bell != before && guard.page.has_heard(bell) && guard.armed().is_none());
 }
 
-/// The thread that waits for it polls PostgreSQL as well, and runs the flows: all that stood still for three seconds.
+/// The waiting thread also polls PostgreSQL and runs the flows, which must not stall for three
+/// seconds.
 #[tokio::test]
 async fn a_guard_that_is_late_holds_up_nothing_else() {
     let guard = Guard::unread(1, crate::os::clock::now() + 60_000);
@@ -49,12 +51,14 @@ async fn a_guard_that_is_late_holds_up_nothing_else() {
     seen.expect("it is read after twenty other steps");
 }
 
-/// After an upgrade the next daemon would start a second guard, and the first one end PostgreSQL at its deadline.
+/// Otherwise the daemon would start a second guard after an upgrade, and the first guard would stop
+/// PostgreSQL at its deadline.
 #[test]
 fn a_guard_is_known_after_its_program_was_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().canonicalize().expect("it is there").join("surus");
-    // By another process: a file that this one has written may still be open in a child of another test.
+    // Copy in a separate process. A file that this process wrote may still be open in a child of
+    // another test.
     let install = || Command::new("cp").arg("/bin/sleep").arg(&program).status();
     assert!(install().is_ok_and(|ended| ended.success()));
     let mut guard = Command::new(&program).arg("60").spawn().expect("it runs");

@@ -23,7 +23,8 @@ fn guard_of(data: &Path) -> Guard {
     }
 }
 
-/// The number of its stops, the time that the first took, and whether a postmaster has ended.
+/// Returns the number of stops, the duration of the first stop, and whether the postmaster has
+/// exited.
 fn noted(guard: &Guard) -> (u64, u64, u32) {
     let page = &guard.page;
     let (count, took) = (page.fenced_count.load(SeqCst), page.fence_last_ms.load(SeqCst));
@@ -42,7 +43,7 @@ fn a_deadline_ahead_is_looked_at_again_in_time() {
     assert_eq!(noted(&guard), (0, 0, 0), "there was no server");
 }
 
-/// It would end a healthy PostgreSQL when it goes on.
+/// Otherwise the guard would stop a healthy PostgreSQL when it resumes.
 #[test]
 fn a_deadline_that_moves_while_the_guard_stands_still_counts() {
     let home = tempfile::tempdir().expect("a directory");
@@ -56,7 +57,7 @@ fn a_deadline_that_moves_while_the_guard_stands_still_counts() {
     assert!(!grant.is_over(now));
 }
 
-/// A guard that its daemon had left searched ten times a second, for ever.
+/// Otherwise a guard without a daemon would scan ten times a second forever.
 #[test]
 fn once_all_is_stopped_a_new_process_is_the_reason_to_search() {
     let quiet = Quiet { began: 1_000, newest: 7 };
@@ -88,7 +89,7 @@ fn postgresql_may_end_by_itself_for_a_moment_once() {
     assert!(!fence(false).is_patient(1_000 + QUIT_MS) && !fence(true).is_patient(1_000));
 }
 
-/// Its directory was moved before the guard had seen it there. Promise P1.
+/// The data directory was moved before the guard had seen the server in it. Promise P1.
 #[test]
 fn a_held_server_that_no_search_finds_is_stopped() {
     let home = tempfile::tempdir().expect("a directory");
@@ -106,7 +107,7 @@ fn a_held_server_that_no_search_finds_is_stopped() {
     assert_eq!(noted(&guard).2, 0, "the next one lives");
 }
 
-/// By the time that the guard reads its pid, that may be another program's: it would be ended.
+/// By the time the guard reads the PID, it may belong to another process, which must not be killed.
 #[test]
 fn only_the_server_that_was_named_is_held() {
     let home = tempfile::tempdir().expect("a directory");
@@ -123,7 +124,8 @@ fn only_the_server_that_was_named_is_held() {
     assert_eq!([start + 1, start].map(held), [0, pid]);
 }
 
-/// The kernel gives pids again. In a directory that was moved no search would find the next server. Promise P1.
+/// The kernel reuses PIDs, and no scan would find the next server in a directory that was moved.
+/// Promise P1.
 #[test]
 fn the_next_server_may_have_the_pid_of_the_last() {
     let home = tempfile::tempdir().expect("a directory");
@@ -139,7 +141,7 @@ fn the_next_server_may_have_the_pid_of_the_last() {
     assert!(!guard.postmaster.is_gone());
 }
 
-/// Disarmed meanwhile it would leave half a server, whose sessions write on. Promise P1.
+/// Otherwise disarming during a stop would leave backends that continue to write. Promise P1.
 #[test]
 fn a_stop_that_was_begun_is_finished() {
     let home = tempfile::tempdir().expect("a directory");

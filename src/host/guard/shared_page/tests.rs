@@ -16,7 +16,7 @@ fn what_one_moves_the_other_sees() {
     assert_eq!((other.grant(), other.path()), (memory.grant(), b"/data".to_vec()));
 }
 
-/// Else a server would start before its guard knows of it.
+/// Otherwise a server could start before its guard knows about it.
 #[test]
 fn a_ring_is_heard_when_the_page_was_read_after_it() {
     let (memory, _fd) = Memory::create(b"/data").expect("a memfd");

@@ -24,7 +24,7 @@ fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
     watchdog.feed(clock::now() + 21_000);
     let shown = view(&config, Some(&watchdog), None);
     assert!(shown.timeout_s == Some(16) && shown.fed_at > Some(0), "{shown:?}");
-    // Each renewal asks for it: only the first changes something.
+    // Every renewal calls this, but only the first call changes the timeout.
     assert!(watchdog.follow_ttl(20_000) && watchdog.follow_ttl(20_000));
     assert_eq!(view(&config, Some(&watchdog), None).timeout_s, Some(15));
     watchdog.stand_down();
@@ -32,7 +32,8 @@ fn testing_driver_writes_to_a_pipe_what_a_device_is_told() {
     assert_eq!(said, "Ctimeout=16\n1Ctimeout=15\nV");
 }
 
-/// A machine that was frozen takes its answers late: in full the device would count beyond the lease.
+/// A machine that was frozen processes its acknowledgments late. With the full timeout, the device
+/// would fire only after the lease has expired.
 #[test]
 fn a_late_answer_feeds_for_no_longer_than_the_lease() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -56,7 +57,7 @@ fn a_late_answer_feeds_for_no_longer_than_the_lease() {
     assert_eq!(said, "Ctimeout=25\n1Ctimeout=9\n1Ctimeout=25\n1Ctimeout=22\n");
 }
 
-/// It would reset a healthy machine, or outlast the lease.
+/// Otherwise the device would reset a healthy machine or outlast the lease.
 /// Spec: WD-10.
 #[test]
 fn a_ttl_without_time_for_a_device_closes_it_unless_required() {
@@ -88,7 +89,8 @@ fn a_reset_before_this_boot_is_known_from_the_kernel() {
     assert_eq!(told, [true, true, false, true, false]);
 }
 
-/// The daemon was killed while PostgreSQL stopped, and the next one did not lead: the machine was reset all the same.
+/// If the daemon is killed while PostgreSQL stops and the next daemon is not the leader, the
+/// machine must not be reset.
 #[test]
 fn a_device_that_an_earlier_life_has_left_counting_is_stopped() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -125,12 +127,12 @@ fn only_a_required_watchdog_keeps_a_node_from_leading() {
     assert_eq!(trouble(&missing("automatic"), 30_000), None);
     let refused = trouble(&missing("required"), 30_000);
     assert!(refused.is_some_and(|text| text.contains("/nowhere")));
-    // Nobody may write there, root neither.
+    // Not even root may write to this file.
     let refused = trouble(&required("/proc/sys/kernel/osrelease".into()), 30_000);
     assert!(refused.is_some_and(|text| text.contains("osrelease")));
 }
 
-/// Else it is chosen again and again, and its promotion fails every time.
+/// Otherwise the node would be chosen repeatedly, and its promotion would fail every time.
 #[test]
 fn a_required_watchdog_without_slack_keeps_a_node_from_leading() {
     let dir = tempfile::tempdir().expect("a directory");
