@@ -1,10 +1,10 @@
-//! A daemon that was started as root goes on as the account to which `raft.data_dir` belongs, if that is PostgreSQL's
-//! (SEC-30).
+//! Drops root privileges. A daemon that was started as root continues as the OS user that owns
+//! `raft.data_dir`, provided that PostgreSQL runs as that user (SEC-30).
 //!
-//! The owner of the state directory decides: root's files in it would keep that account out at the next start. The
-//! program begins anew in the same process, so that nothing is left of root's rights, and nothing else differs from a
-//! start by the account itself. Whether the account can do what the file asks for, `surus validate` finds out as that
-//! account.
+//! The owner of the state directory decides, because root-owned files in it would lock that user
+//! out at the next start. The daemon re-executes itself in the same process, so that no root
+//! privileges remain and nothing else differs from a start by that user. `surus validate`, run as
+//! that user, determines whether the user can do everything that the configuration requires.
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -24,22 +24,24 @@ use crate::os::fs::Files;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// What the guard needs of limits, as in docs/surus.service: bytes that it locks in memory, and 20 less its nice value.
+/// The resource limits that the guard needs, as in docs/surus.service: locked memory in bytes, and
+/// 20 minus its nice value.
 const GUARD_LIMITS: [(Resource, u64); 2] = [(Resource::Memlock, 64 << 20), (Resource::Nice, 40)];
-/// How seldom the kernel kills the daemon and its guard for memory.
+/// OOM score adjustment that makes the kernel unlikely to kill the daemon and its guard.
 const OOM_SCORE: &str = "-900";
-/// The first port that others than root may listen on.
+/// The lowest port that an unprivileged user may listen on.
 const FREE_PORTS_FROM: u16 = 1024;
 
-/// Returns where the daemon stays what it is. Call it while there is one thread.
+/// Drops root privileges by re-executing the daemon. Returns only if the daemon keeps its current
+/// user or on error. Call this while there is only one thread.
 ///
 /// # Errors
-/// Root's rights are gone, and the program could not begin anew.
+/// Returns an error if root privileges were dropped but the daemon could not be re-executed.
 pub fn leave_root(path: &Path) -> Result<(), Problem> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    // The faults of a file are told later.
+    // Configuration errors are reported later.
     let Ok(config) = load_file(path) else { return Ok(()) };
     let Some(account) = owner(&config) else { return Ok(()) };
     let obstacle = match has_guard(Files::of(Some(&account)), &config.raft.data_dir, account.uid) {
@@ -56,7 +58,8 @@ pub fn leave_root(path: &Path) -> Result<(), Problem> {
     }
 }
 
-/// The account that has `raft.data_dir` and runs PostgreSQL; `None`: the directory is root's, or another's.
+/// Returns the OS user that owns `raft.data_dir` and runs PostgreSQL, or `None` if root or an
+/// unrelated user owns the directory.
 fn owner(config: &Config) -> Option<Account> {
     let uid = fs::metadata(&config.raft.data_dir).ok()?.uid();
     let account = Account::by_uid(uid).ok().filter(|_| uid != 0)?;
@@ -67,8 +70,9 @@ fn owner(config: &Config) -> Option<Account> {
     runs_postgres.then_some(account)
 }
 
-/// True while the guard lives that a daemon of this account has left beside PostgreSQL. Root would not take it for its
-/// own, and it stops PostgreSQL at its deadline: there is no time for a look at the file either.
+/// Returns true if a guard that a daemon of this OS user left behind is still running. A daemon
+/// running as root would not recognize that guard, which would then stop PostgreSQL at its
+/// deadline. There is no time to validate the configuration first, either.
 fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
     let note = files.read(&state.join("guard.pid")).ok().flatten().unwrap_or_default();
     let noted = note.lines().next().and_then(|pid| pid.parse::<i32>().ok());
@@ -76,8 +80,9 @@ fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
     noted.is_some_and(|pid| is_called_guard(pid) && runs_as(pid) == Some(uid))
 }
 
-/// True while a guard lives that a daemon has left as root. The account could neither find nor end it, and once its
-/// deadline has passed it stops each PostgreSQL that is started here. Where nothing is left to guard it is ended.
+/// Returns true if a guard that a daemon started as root is still running. The unprivileged user
+/// could neither find nor kill it, and after its deadline it stops every PostgreSQL that is started
+/// here. A guard with nothing left to guard is killed instead.
 fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
     // Surus 0.1.0 kept the PID file in the subdirectory.
     let homes = [state.to_owned(), state.join("postgresql")];
@@ -85,7 +90,7 @@ fn has_roots_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> b
         && homes.iter().any(|home| has_guard(files, home, 0))
 }
 
-/// The first thing for which the daemon needs root.
+/// Returns the first reason why the daemon needs root privileges.
 fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
     let state = &config.raft.data_dir;
     let files = Files::of(Some(account));
@@ -110,7 +115,7 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
         return Some(format!("only root may write to {log} (`chown {name} {log}`)"));
     }
     let device = &config.watchdog.device;
-    // A witness opens none.
+    // A witness does not open the watchdog.
     let is_used = config.postgresql.is_some() && config.watchdog.mode != "off" && device.exists();
     if is_used && !may_write(device, account) {
         return Some(format!("only root may write to {} (watchdog)", device.display()));
@@ -124,8 +129,8 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
     (!is_enough).then(why)
 }
 
-/// A file below this directory that another account has. PostgreSQL's data may lie there, too: they are its account's in
-/// any case, and many.
+/// Returns a file below this directory that another OS user owns. PostgreSQL data directories are
+/// skipped, because they always belong to PostgreSQL's user and contain many files.
 fn foreign_file(dir: &Path, uid: u32) -> io::Result<Option<PathBuf>> {
     if dir.join("PG_VERSION").exists() {
         return Ok(None);
@@ -144,14 +149,15 @@ fn foreign_file(dir: &Path, uid: u32) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// The log, where an earlier daemon began it as root: the account could not go on with it, and would not start.
+/// Returns the log file if the unprivileged user cannot append to it, as when an earlier daemon
+/// created it as root. The daemon would then fail to start.
 fn closed_log(dir: Option<&Path>, files: Files<'_>) -> Option<PathBuf> {
     let log = dir?.join("surus.log");
     let opened = files.by_account(|| File::options().append(true).open(&log));
     opened.is_err_and(|error| error.kind() != io::ErrorKind::NotFound).then_some(log)
 }
 
-/// By its mode: a watchdog that is opened has begun to run.
+/// Checks write permission from the file mode, because opening a watchdog would start it.
 fn may_write(file: &Path, account: &Account) -> bool {
     let Ok(meta) = fs::metadata(file) else { return false };
     let bit = match (meta.uid() == account.uid, account.groups.contains(&meta.gid())) {
@@ -162,7 +168,8 @@ fn may_write(file: &Path, account: &Account) -> bool {
     meta.mode() & bit != 0
 }
 
-/// Runs `surus validate` as the account. The ports may still be those of the node's last daemon.
+/// Runs `surus validate` as the given OS user. Skips the port check, because the node's previous
+/// daemon may still be using the ports.
 fn validates(path: &Path, account: &Account) -> io::Result<bool> {
     let mut command = program(account);
     command.args(["validate", "--ignore-listen-port"]);
@@ -174,7 +181,7 @@ fn validates(path: &Path, account: &Account) -> io::Result<bool> {
     Ok(command.status()?.success())
 }
 
-/// This program with the environment that the account has after a login.
+/// Returns a command that runs this binary with the OS user's login environment.
 fn program(account: &Account) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.env("HOME", &account.home).env("USER", &account.name).env("LOGNAME", &account.name);
@@ -190,7 +197,7 @@ fn begin_anew(account: &Account) -> Result<(), Problem> {
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
     let death_signal = parent_process_death_signal().ok().flatten();
     let begun = account.assume().and_then(|()| {
-        // A change of identity clears it, and the next program keeps it.
+        // Changing the user clears the parent death signal, whereas exec preserves it.
         set_parent_process_death_signal(death_signal)?;
         let mut words = std::env::args_os();
         let mut command = program(account);
@@ -209,7 +216,7 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// Root's files in it kept the service out at its next start.
+    /// Root-owned files in the state directory would lock the service out at its next start.
     /// Spec: SEC-30.
     #[test]
     fn a_state_with_files_of_another_account_is_not_whole() {
@@ -230,7 +237,8 @@ mod tests {
         }
     }
 
-    /// The directory may be open to the account, as /var/log/postgresql is: no start succeeded any more (SEC-30).
+    /// The user may have write access to the directory, as with /var/log/postgresql, and every
+    /// start would still fail on the root-owned file (SEC-30).
     #[test]
     fn a_log_that_root_has_begun_is_not_the_accounts() {
         let Ok(account) = Account::by_name("nobody") else { return };
@@ -252,20 +260,21 @@ mod tests {
         assert_eq!(closed(), None);
     }
 
-    /// A process that is called a guard, with its note. It ends with its input.
+    /// Starts a fake guard process and writes its PID file. It exits when its stdin is closed.
     fn guard_in(place: &Path) -> Child {
         fs::write(place.join("guard"), "echo; read line").expect("written");
         let mut guard = Command::new("sh");
         guard.arg("guard").current_dir(place).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut guard = guard.spawn().expect("it runs");
-        // Until it says something the kernel may show other words.
+        // Until the process prints something, the kernel may still report the old command line.
         guard.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
         let note = format!("{}\nits start\n", guard.id());
         fs::write(place.join("guard.pid"), note).expect("written");
         guard
     }
 
-    /// It stopped the leader's PostgreSQL whenever a daemon that was killed came back as root.
+    /// Otherwise the old guard would stop the leader's PostgreSQL whenever a killed daemon came
+    /// back as root.
     /// Spec: SEC-30.
     #[test]
     fn the_guard_of_the_last_daemon_is_known_by_its_account() {
@@ -278,7 +287,8 @@ mod tests {
         assert_eq!((seen, lives(uid)), ([true, false], false));
     }
 
-    /// The account could not end it, and it stopped each PostgreSQL that was started there (SEC-30).
+    /// The unprivileged user could not kill that guard, which would stop every PostgreSQL started
+    /// there (SEC-30).
     #[test]
     fn a_guard_that_root_has_left_keeps_the_daemon_root() {
         let place = tempfile::tempdir().expect("a directory");
@@ -295,7 +305,8 @@ mod tests {
         postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
         authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
 
-    /// As the account it would not come up again, or lead without the device that resets a machine that hangs (SEC-30).
+    /// As the unprivileged user, the daemon would fail to start or would become leader without its
+    /// watchdog (SEC-30).
     #[test]
     fn a_daemon_that_needs_root_stays_root() {
         let Ok(account) = Account::by_name("nobody") else { return };

@@ -1,4 +1,4 @@
-//! Decides what a panic ends: one connection, or the process.
+//! Decides whether a panic closes one connection or aborts the process.
 //!
 //! A panic aborts the process, because the other actors must not continue without the one that
 //! failed. The exception is code that serves a REST or peer connection. It parses untrusted bytes,
@@ -61,7 +61,8 @@ fn begin_unwinding(panic: &PanicHookInfo<'_>) -> bool {
     recorded.unwrap_or(false)
 }
 
-/// A formatted message is omitted, because it may quote a password from the request.
+/// Describes a panic. A formatted message is omitted, because it may quote a password from the
+/// request.
 fn describe(panic: &PanicHookInfo<'_>) -> String {
     let location = panic.location().map(ToString::to_string).unwrap_or_default();
     match panic.payload().downcast_ref::<&str>() {

@@ -1,32 +1,34 @@
-//! The first process of a container: it runs the daemon as its child, hands signals on, and takes leave
-//! of processes that nobody else waits for.
+//! Acts as the init process (PID 1) of a container: runs the daemon as a child, forwards signals
+//! and reaps orphaned processes.
 //!
-//! The kernel gives orphans to the first process (a callback's background, sessions of a PostgreSQL that was
-//! killed), and they stay in the process table until it has waited for them. It also ignores signals
-//! that the first process has no handler for, among them those by which a daemon ends itself.
+//! The kernel reparents orphans (a callback's background processes, backends of a killed
+//! PostgreSQL) to PID 1, and they remain in the process table until it waits for them. The kernel
+//! also discards signals for which PID 1 has no handler, including the ones with which the daemon
+//! terminates itself.
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-/// Signals that are for the daemon.
+/// Signals that are forwarded to the daemon.
 const HANDED_ON: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
-/// True for the first process of a container.
+/// Returns true if this process is PID 1, as in a container.
 pub fn is_first() -> bool {
     std::process::id() == 1
 }
 
-/// Runs this very command again as a child until it ends; its exit code. Call it first in the program,
-/// while there is one thread.
+/// Runs the same command line as a child process, waits for it and returns its exit code. Call this
+/// at the start of the program, while there is only one thread.
 pub fn run() -> i32 {
     let all = set(HANDED_ON.into_iter().chain([Signal::CHILD]));
     mask(libc::SIG_BLOCK, &all);
     let mut words = std::env::args_os();
     let mut command = Command::new("/proc/self/exe");
     command.arg0(words.next().unwrap_or_default()).args(words);
-    // The daemon unblocks them when it has its handlers: one that comes before must not end it.
+    // The daemon unblocks these signals once its handlers are installed. An earlier signal must not
+    // terminate it.
     let waits = set(HANDED_ON.into_iter().take(3));
     // SAFETY: one async-signal-safe call on memory prepared before the fork.
     unsafe {
@@ -44,7 +46,7 @@ pub fn run() -> i32 {
     };
     loop {
         let mut signal = 0;
-        // SAFETY: both pointers are to live values.
+        // SAFETY: both pointers refer to live values.
         if unsafe { libc::sigwait(&raw const all, &raw mut signal) } != 0 {
             continue;
         }
@@ -59,7 +61,7 @@ pub fn run() -> i32 {
     }
 }
 
-/// Waits for all children that have ended; the status of the daemon if it is among them.
+/// Reaps all children that have exited. Returns the daemon's exit status if it is among them.
 fn reap(daemon: Pid) -> Option<ExitStatus> {
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
         if pid == daemon {
@@ -69,14 +71,14 @@ fn reap(daemon: Pid) -> Option<ExitStatus> {
     None
 }
 
-/// As a shell has it: 128 and its number for a signal.
+/// Returns the exit code as a shell does: 128 plus the signal number if the process was killed.
 fn code(status: ExitStatus) -> i32 {
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
     status.code().or(signal.map(|signal| 128 + signal)).unwrap_or(1)
 }
 
 fn set(signals: impl Iterator<Item = Signal>) -> libc::sigset_t {
-    // SAFETY: the set is ours, and filled by sigemptyset before it is read.
+    // SAFETY: the set is a local value that sigemptyset initializes before it is read.
     unsafe {
         let mut set = std::mem::zeroed();
         libc::sigemptyset(&raw mut set);
@@ -88,7 +90,7 @@ fn set(signals: impl Iterator<Item = Signal>) -> libc::sigset_t {
 }
 
 fn mask(how: libc::c_int, set: &libc::sigset_t) {
-    // SAFETY: the pointer is to a live value.
+    // SAFETY: the pointer refers to a live value.
     unsafe { libc::pthread_sigmask(how, std::ptr::from_ref(set), std::ptr::null_mut()) };
 }
 
@@ -99,7 +101,7 @@ mod tests {
     use super::*;
     use crate::fatal::HALTED;
 
-    /// It tells the container's supervisor that another start changes nothing.
+    /// The exit code lets the container's supervisor know when a restart will not help.
     #[test]
     fn the_container_ends_as_its_daemon_did() {
         assert_eq!(code(ExitStatus::from_raw(HALTED << 8)), HALTED);

@@ -1,4 +1,4 @@
-//! Runs the daemon: builds the node, lets it live, and stops it in order.
+//! Runs the daemon: builds the node, runs it and shuts it down cleanly.
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,13 +27,13 @@ use surus_pure::config::Config;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
 
-/// Runs the daemon in the foreground; its exit code.
+/// Runs the daemon in the foreground and returns its exit code.
 pub fn run(path: &Path) -> i32 {
     if let Err(problem) = leave_root(path) {
         eprintln!("{problem}");
         return 1;
     }
-    // Before anything else: a signal that comes early must not end the daemon.
+    // Install the signal handlers first, so that an early signal does not kill the daemon.
     let system = System::new();
     let signals = match system.block_on(async { Signals::open() }) {
         Ok(signals) => signals,
@@ -63,12 +63,13 @@ pub fn run(path: &Path) -> i32 {
     });
     System::try_current().inspect(System::stop);
     log::flush();
-    // Its end would wait for threads that a disk holds up.
+    // Dropping the runtime would wait for threads that may be blocked on disk I/O.
     std::mem::forget(system);
     code
 }
 
-/// Reads the file and applies its process-wide settings: log, descriptors, secrets.
+/// Reads the configuration file and applies its process-wide settings: logging, the descriptor
+/// limit and secret redaction.
 fn prepared(path: &Path) -> Result<Config, Problem> {
     let config = config::load_file(path)
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
@@ -84,8 +85,8 @@ fn prepared(path: &Path) -> Result<Config, Problem> {
     Ok(config)
 }
 
-/// Builds and runs the daemon. A signal before it is built ends it at once: nothing needs an
-/// orderly stop yet.
+/// Builds and runs the daemon. A stop signal during startup exits immediately, because nothing
+/// needs a clean shutdown yet.
 async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
     let notifier = Rc::new(Notifier::from_environment());
     let built = tokio::select! {
@@ -103,7 +104,7 @@ async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Runs the node from its first inspection to the shutdown.
+/// Runs the node from its first inspection until shutdown.
 async fn live(built: Built) {
     let Built { context, words, requests } = built;
     let (ended, end) = tokio::sync::oneshot::channel();
@@ -115,7 +116,7 @@ async fn live(built: Built) {
         tracing::info!("is a witness: a voter without PostgreSQL");
         witness(&context).await;
     } else {
-        // A machine that resumes in a resting state needs a complete inspection first.
+        // A state machine that resumes in a steady state needs a complete inspection first.
         let inspected = tokio::select! {
             inspected = inspect::look_around(&context) => inspected,
             () = stop_requested(&context) => {
@@ -139,7 +140,7 @@ async fn live(built: Built) {
     tracing::info!("stopped");
 }
 
-/// Begins the tasks that run beside the node's flow.
+/// Spawns the tasks that run concurrently with the node's flow.
 fn begin_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     actix::spawn(guard::watch_guard(context.clone()));
@@ -151,8 +152,8 @@ fn begin_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     actix::spawn(ha_loop::run_cycles(context.clone(), node));
 }
 
-/// Runs a witness, which has no flows: it votes until a stop is requested, and answers REST by the
-/// configuration in force.
+/// Runs a witness, which has no flows. It votes until a stop is requested and serves the REST API
+/// with the effective configuration.
 async fn witness(context: &Rc<NodeContext>) {
     let mut view = context.view.clone();
     while !context.asked.requests.borrow().stop {
@@ -174,7 +175,7 @@ async fn stop_requested(context: &NodeContext) {
     }
 }
 
-/// Sends the last facts, and ends the guard if it is disarmed.
+/// Publishes the final facts, and terminates the guard if it is disarmed.
 pub async fn send_leaving(context: &Rc<NodeContext>) {
     monitor::poll(context, 0).await;
     let guard = context.guarding.process.borrow().clone();
@@ -201,7 +202,7 @@ mod tests {
 
     const ROLE: &str = "SURUS_TEST_PREPARED";
 
-    /// Lets the node live without flows, as a witness, until `before` is done and it is told to stop.
+    /// Runs the node as a witness, without flows, then calls `before` and requests a stop.
     async fn live_until(node: &MadeUp, before: impl FnOnce()) {
         let mut config = (*node.context.config()).clone();
         config.postgresql = None;
@@ -210,8 +211,8 @@ mod tests {
         let owners = Rc::strong_count(&node.context);
         let context = node.context.clone();
         let living = actix::spawn(live(Built { context, words, requests }));
-        // The node has the context, and so have the tasks that answer requests and save snapshots; the one that polls
-        // has ended.
+        // Three references are added: the node, the request task and the snapshot task. The polling
+        // task has exited.
         while Rc::strong_count(&node.context) != owners + 3 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -221,7 +222,8 @@ mod tests {
         living.await.expect("it ends well");
     }
 
-    /// The others would count on a PostgreSQL that is gone, and its guard would stay.
+    /// Otherwise the other nodes would rely on a PostgreSQL that is gone, and its guard would keep
+    /// running.
     #[actix::test]
     async fn a_daemon_sends_its_last_facts_before_it_ends() {
         let node = MadeUp::new("");
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!(node.context.seen.borrow().server.sql, None, "it is asked once more");
     }
 
-    /// `on_stop` may still be taking the leader's address off this host.
+    /// `on_stop` may still be removing the leader's address from this host.
     #[actix::test]
     async fn a_daemon_does_not_end_before_its_callbacks() {
         let node = MadeUp::new("");
@@ -246,7 +248,7 @@ mod tests {
         assert!(node.context.callbacks.borrow_mut().take_running().is_empty());
     }
 
-    /// It has no housekeeping, and its vote is gone with its certificate.
+    /// A witness runs no periodic maintenance, but it loses its vote when its certificate expires.
     #[actix::test]
     async fn a_witness_tells_that_its_certificate_ends() {
         let node = MadeUp::new("");
@@ -255,7 +257,8 @@ mod tests {
         assert!(node.context.seen.borrow().upkeep.certificates != Warned::default());
     }
 
-    /// Not a test by itself: a daemon that may open few files, and has just read its own.
+    /// Not a real test: another test runs it as a subprocess that plays a starting daemon with a
+    /// low descriptor limit.
     #[test]
     fn daemon() {
         let Some(file) = std::env::var_os(ROLE) else { return };
@@ -267,7 +270,8 @@ mod tests {
         assert_eq!(shown("it is zebra-1").as_deref(), Some("it is <secret>"));
     }
 
-    /// Programs that it starts may repeat its passwords, and clients open as many connections as they can.
+    /// External commands may print the daemon's passwords, and clients may open as many connections
+    /// as they can.
     #[test]
     fn the_start_learns_secrets_and_raises_the_limit_of_files() {
         let place = tempfile::tempdir().expect("a directory");
@@ -281,13 +285,13 @@ mod tests {
         assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
     }
 
-    /// A watch that is never begun notices nothing, and no other test would miss it.
+    /// No other test would notice if one of these watcher tasks were never started.
     #[actix::test]
     async fn each_task_runs_beside_the_flow_of_the_node() {
         let node = MadeUp::new("");
         let owners = Rc::strong_count(&node.context);
         begin_tasks(&node.context, Context::<FlowActor>::new().address());
-        // Each of them has the context as well.
+        // Each task holds a reference to the context.
         assert_eq!(Rc::strong_count(&node.context), owners + 8);
     }
 }

@@ -1,4 +1,4 @@
-//! The signals that the daemon handles, from its start to its end.
+//! Handles the daemon's signals from startup to exit.
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,39 +10,42 @@ use crate::node::api::reload;
 use crate::os::systemd::{Notifier, watchdog_limit};
 use surus_pure::patroni::health::probe;
 
-/// Installed signal handlers. Signals that arrive before they are awaited are kept: an early reload
-/// must neither end the daemon nor be lost.
+/// The installed signal handlers. Signals that arrive before they are awaited are retained, because
+/// an early reload must neither kill the daemon nor be lost.
 pub struct Signals {
     hangup: Signal,
     stop: Stop,
 }
 
-/// Pause between two requests for more time to stop.
+/// Interval between requests to systemd to extend the stop timeout.
 const TIME_STEP: Duration = Duration::from_secs(5);
-/// Longest stop for which systemd is asked for time: PostgreSQL's, and what follows it.
+/// Maximum shutdown time that is requested from systemd. It covers PostgreSQL's shutdown and the
+/// steps after it.
 const STOP_MAX: Duration = Duration::from_secs(180);
 
 const HEEDED: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
 
-/// Blocks the signals until [`Signals::open`] has installed the handlers. Call it first in the
-/// program.
+/// Blocks the signals until [`Signals::open`] has installed the handlers. Call this at the start of
+/// the program.
 pub fn hold() {
-    // On a failure early signals end the program, as they do until here.
+    // If this fails, an early signal terminates the program, as it would have before this call.
     mask(libc::SIG_BLOCK).ok();
 }
 
-/// Restores the default for the end of a child. A parent that ignores SIGCHLD hands that on, and the
-/// kernel then keeps no exit codes: every program would seem to fail. Call it before any child is
-/// started. The other signals need nothing: SIGHUP, SIGTERM and SIGINT get handlers, also below
-/// nohup, and Rust's runtime sets SIGPIPE for itself and for its children.
+/// Restores the default disposition of SIGCHLD. A parent that ignores SIGCHLD passes that setting
+/// on, and the kernel then discards exit statuses, so every external command would appear to fail.
+/// Call this before starting any child process.
+///
+/// The other signals need no reset. SIGHUP, SIGTERM and SIGINT get handlers even under nohup, and
+/// the Rust runtime sets SIGPIPE for itself and its children.
 pub fn await_children() {
-    // SAFETY: no handler is installed, and no other thread runs yet.
+    // SAFETY: no handler is installed, and no other thread is running yet.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
 }
 
-/// Changes the signal mask of this thread, and of those that it starts from now on.
+/// Changes the signal mask of this thread and of the threads that it starts afterwards.
 fn mask(how: libc::c_int) -> io::Result<()> {
-    // SAFETY: the set is ours, and filled by sigemptyset before it is read.
+    // SAFETY: the set is a local value that sigemptyset initializes before it is read.
     let problem = unsafe {
         let mut set = std::mem::zeroed();
         libc::sigemptyset(&raw mut set);
@@ -69,10 +72,10 @@ impl Stop {
 }
 
 impl Signals {
-    /// Puts the handlers in place; needs a runtime.
+    /// Installs the handlers. Requires a running runtime.
     ///
     /// # Errors
-    /// The kernel refuses one.
+    /// Returns an error if the kernel rejects a handler.
     pub fn open() -> io::Result<Signals> {
         let (terminate, interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -82,12 +85,12 @@ impl Signals {
         Ok(Signals { hangup, stop })
     }
 
-    /// Resolves at SIGTERM or SIGINT.
+    /// Waits for SIGTERM or SIGINT.
     pub async fn told_to_stop(&mut self) {
         self.stop.told().await;
     }
 
-    /// Handles the signals for the running daemon, and reports its state to systemd.
+    /// Handles signals for the running daemon and reports its state to systemd.
     pub fn heed(self, context: &Rc<NodeContext>, notifier: Rc<Notifier>) {
         notifier.ready();
         if let Some(limit) = watchdog_limit() {
@@ -98,7 +101,8 @@ impl Signals {
     }
 }
 
-/// Answers systemd's watchdog for as long as the daemon turns, also in a pause: systemd ends the daemon alone.
+/// Pings systemd's watchdog while the daemon's main loop is making progress. This continues during
+/// a pause, because systemd kills only the daemon.
 async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Duration) {
     notifier.keep_alive(limit, || context.with_snapshot(probe::turns)).await;
 }
@@ -128,7 +132,8 @@ async fn heed_reloads(context: Rc<NodeContext>, mut hangup: Signal, notifier: Rc
         if let Err(problem) = reload::reload(&context).await {
             tracing::error!(%problem, "the configuration was not reloaded");
         }
-        // A refused file ends the reload, too. A stopping daemon is not reported as ready again.
+        // A rejected configuration also completes the reload. A stopping daemon is not reported as
+        // ready again.
         if !stops(&context) {
             notifier.ready();
         }
@@ -150,10 +155,11 @@ mod tests {
     use crate::node::testing::MadeUp;
     use crate::os::clock;
 
-    /// A signal reaches every test of this process that listens.
+    /// Serializes the tests, because a signal reaches every listening test in this process.
     static TURN: Mutex<()> = Mutex::const_new(());
 
-    /// The first line of the next message to systemd; `None`: none comes within this time.
+    /// Returns the first line of the next message to systemd, or `None` if none arrives within
+    /// `ms`.
     async fn told(at: &UnixDatagram, ms: u64) -> Option<String> {
         let mut message = [0; 200];
         let coming = tokio::time::timeout(Duration::from_millis(ms), at.recv(&mut message));
@@ -162,7 +168,7 @@ mod tests {
         text.lines().next().map(str::to_owned)
     }
 
-    /// It takes the service for one that reloads until then, and ends it after a while.
+    /// Otherwise systemd would consider the service to be still reloading and eventually kill it.
     #[actix::test]
     async fn systemd_is_told_of_the_end_of_a_reload() {
         let _turn = TURN.lock().await;
@@ -180,7 +186,8 @@ mod tests {
         assert_eq!(told(&at, 100).await, None, "one that stops is not ready again");
     }
 
-    /// Else it would kill PostgreSQL in its last checkpoint. Ctrl-C counts as well.
+    /// Otherwise systemd would kill PostgreSQL during its shutdown checkpoint. SIGINT is treated
+    /// the same way.
     #[actix::test]
     async fn systemd_is_asked_for_time_from_the_first_signal_to_stop_on() {
         let _turn = TURN.lock().await;
@@ -190,7 +197,7 @@ mod tests {
         let notifier = Rc::new(Notifier::to(&place));
         let signals = Signals::open().expect("the kernel takes the handlers");
         signals.heed(&node.context, notifier.clone());
-        // Each task has the notifier as well.
+        // Each task holds a reference to the notifier.
         let tasks = Rc::strong_count(&notifier);
         for signal in [Unix::TERM, Unix::INT] {
             kill_process(getpid(), signal).expect("it is sent");
@@ -204,13 +211,13 @@ mod tests {
             assert_eq!(Rc::strong_count(&notifier), tasks + 1, "one task asks");
         }
         assert!(node.context.asked.requests.borrow().stop);
-        // The last one comes after five seconds. Patroni's unit has thirty.
+        // The last message arrives after five seconds. Patroni's unit allows thirty.
         for said in ["READY=1", "STOPPING=1", "STOPPING=1", "EXTEND_TIMEOUT_USEC=15000000"] {
             assert_eq!(told(&at, 20_000).await.as_deref(), Some(said));
         }
     }
 
-    /// Systemd ends one that hangs, and starts it again.
+    /// systemd kills and restarts a hung daemon.
     #[actix::test]
     async fn only_a_daemon_that_turns_answers_the_watchdog() {
         let node = MadeUp::new("");
