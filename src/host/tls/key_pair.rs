@@ -1,7 +1,8 @@
-//! A certificate and its private key, as the keys `certfile`, `keyfile` and `keyfile_password` of a section name them.
+//! Loads a certificate and its private key from the `certfile`, `keyfile` and `keyfile_password`
+//! settings of a configuration section.
 //!
-//! Absent on purpose: keys whose password protects them in a form before PBES2 (RFC 8018). The error has the command
-//! that converts them.
+//! Keys encrypted with a scheme older than PBES2 (RFC 8018) are deliberately not supported. The
+//! error message contains the command that converts them.
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -17,24 +18,27 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const OLD_FORM: &str = "its password protects it in an old form; convert it \
                         (openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out NEW)";
 
-/// Where the two are.
+/// Locations of a certificate and its private key.
 pub struct Files<'a> {
-    /// The section, for errors: `restapi`, `ctl` or `raft.tls`.
+    /// The configuration section, for error messages: `restapi`, `ctl` or `raft.tls`.
     pub section: &'a str,
-    /// The certificate, before those that have signed it.
+    /// The certificate, followed by its issuer chain.
     pub certfile: &'a Path,
-    /// The key; it may be the same file.
+    /// The private key. This may be the same file as `certfile`.
     pub keyfile: &'a Path,
-    /// Opens the key; `None`: it has no password.
+    /// The password of the key, or `None` if the key is not encrypted.
     pub password: Option<&'a Secret>,
 }
 
 impl Files<'_> {
+    /// Reads the certificate chain and the private key.
+    ///
     /// # Errors
-    /// A file cannot be used; the sentence names it and its key in the configuration.
+    /// Returns an error that names the unusable file and its configuration key.
     pub fn read(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Problem> {
         let section = self.section;
-        // First, as an old form of it would spoil the reading of certificates in the same file.
+        // Read the key first. A legacy-format key would break the parsing of certificates in the
+        // same file.
         let key = self.private_key()?;
         let chain = certificates(&format!("{section}.certfile"), &self.certfile.to_string_lossy())?;
         CertifiedKey::from_der(chain, key, provider).context(format_args!(
@@ -42,8 +46,10 @@ impl Files<'_> {
         ))
     }
 
+    /// Reads the private key.
+    ///
     /// # Errors
-    /// As [`Files::read`].
+    /// See [`Files::read`].
     pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Problem> {
         let (section, at) = (self.section, self.keyfile.display());
         let name = if self.keyfile == self.certfile { "certfile" } else { "keyfile" };
@@ -58,7 +64,7 @@ impl Files<'_> {
         key.map_err(|what| problem!("{section}.{name}: {at}: {what}"))
     }
 
-    /// The key, or what is wrong with it.
+    /// Decrypts the key, or returns the reason why that failed.
     fn decrypted(&self, key: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
         let Some(password) = self.password else {
             let section = self.section;
@@ -67,7 +73,8 @@ impl Files<'_> {
         let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| OLD_FORM)?;
         match key.decrypt(password.0.as_bytes()) {
             Ok(key) => Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()),
-            // The output for a wrong password may look whole, and be no key.
+            // Decryption with a wrong password may appear to succeed and yield data that is not a
+            // key.
             Err(Error::Asn1(_) | Error::EncryptedPrivateKey(pkcs5::Error::DecryptFailed)) => {
                 Err(format!("{}.keyfile_password is not its password", self.section))
             }
@@ -76,7 +83,7 @@ impl Files<'_> {
     }
 }
 
-/// The first key in the form of PKCS #8 that has a password.
+/// Returns the first encrypted PKCS #8 key in `pem`.
 fn encrypted(pem: &str) -> Option<Vec<u8>> {
     let (_, rest) = pem.split_once("-----BEGIN ENCRYPTED PRIVATE KEY-----")?;
     let (body, _) = rest.split_once("-----END")?;
