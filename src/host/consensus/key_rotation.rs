@@ -1,8 +1,8 @@
-//! Another key for this node, without a restart (SEC-15): written down, proved on every connection
-//! that stands, then named in the log.
+//! Rotates this node's key without a restart (SEC-15). The new key is written to disk, proved on
+//! every open connection and then recorded in the Raft log.
 //!
-//! The old ones are proved as well: a member that was away while the key changed knows no other.
-//! Alone they open nothing, as soon as the log names the new one.
+//! The old keys are still proved, because a member that was offline during the rotation knows only
+//! those. Once the Raft log records the new key, the old keys alone grant no access.
 use std::iter;
 
 use actix::prelude::*;
@@ -14,7 +14,8 @@ use crate::storage::raft_log::{LogWrite, PrivateKey};
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Draws another key; answered with it when it is on the disk. The log names it soon after.
+/// Requests a new key. The reply contains the key once it is on disk. The Raft log records it
+/// shortly afterwards.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Rekey(pub oneshot::Sender<Result<NodeKey, Problem>>);
@@ -45,7 +46,7 @@ impl Consensus {
         }
         let present = OwnKeys::new(&self.keyring.keys)?.present();
         if self.core.cluster().members.get(&self.core.id()).and_then(|own| own.key) != present {
-            // The others know this node by an older one, which must not be dropped.
+            // The other nodes know this node by an older key, which must not be dropped.
             return Err(
                 "the log does not name the present key yet: wait until a majority answers".into()
             );
@@ -54,7 +55,7 @@ impl Consensus {
         Ok(iter::once(new).chain(self.keyring.keys.iter().cloned()).take(KEYS_MAX).collect())
     }
 
-    /// The next keys are on the disk, and count from now on.
+    /// Activates the new keys once they are on disk.
     pub(crate) fn keys_written(&mut self) {
         let Some((keys, reply)) = self.keyring.next.take() else { return };
         let used = OwnKeys::new(&keys).and_then(|own| {

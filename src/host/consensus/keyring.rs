@@ -1,18 +1,18 @@
-//! The private keys of this node, and those that are on their way to the disk.
+//! This node's private keys, and new keys that are being written to disk.
 use tokio::sync::oneshot;
 
 use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::Problem;
 
-/// The next keys, and the caller that waits for them.
+/// The pending keys and the channel on which the caller waits for them.
 pub type Next = (Vec<PrivateKey>, oneshot::Sender<Result<NodeKey, Problem>>);
 
 /// The keys of this node.
 pub struct Keyring {
-    /// The present one first, then those before it, which are still proved.
+    /// The current key, followed by earlier keys that are still used for authentication.
     pub keys: Vec<PrivateKey>,
-    /// The keys that count once they are on the disk; `None`: no key is being changed.
+    /// The keys that take effect once they are on disk, or `None` if no rotation is in progress.
     pub next: Option<Next>,
 }
 

@@ -1,5 +1,5 @@
-//! The key of a saved snapshot (CON-14): drawn for the file, and signed by this node, so that members of this cluster
-//! believe a later one that begins with it.
+//! Generates the key of a saved snapshot (CON-14). Each file gets a new key, which this node signs
+//! so that the members of this cluster trust a later cluster that is started from the snapshot.
 use actix::prelude::*;
 use tokio::sync::oneshot;
 
@@ -7,7 +7,7 @@ use super::Consensus;
 use crate::peer::OwnKeys;
 use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 
-/// Draws a key for a snapshot. Without an answer there is none.
+/// Requests a key for a snapshot. No reply is sent if the key cannot be generated.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct DrawSnapshotKey(pub oneshot::Sender<SnapshotKey>);

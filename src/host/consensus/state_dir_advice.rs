@@ -1,14 +1,15 @@
-//! Advice for an unusable state directory, which depends on the answers of the other nodes.
+//! Builds advice for an unusable state directory from the responses of the other nodes.
 //!
-//! Moved aside on one node, nothing is lost; on a majority of them the cluster's state is. So the
-//! other nodes are asked before the operator is advised to move it aside.
+//! Moving the directory aside on one node loses nothing, but doing so on a majority of the nodes
+//! loses the cluster state. The other nodes are therefore queried before the operator is advised to
+//! move it aside.
 use serde_json::Value;
 
 use crate::rest_client::Client;
 use surus_pure::config::Config;
 
-/// Advice about this node's `raft.data_dir`, in one sentence; asks the other nodes over REST, which
-/// takes seconds.
+/// Returns advice about this node's `raft.data_dir`. Queries the other nodes over REST, which can
+/// take several seconds.
 pub fn advice(config: &Config) -> String {
     let client = Client::of(config.clone());
     let asked = client.doors().join(", ");
