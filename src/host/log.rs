@@ -1,4 +1,4 @@
-//! The log: Patroni's levels, to standard error or to files of its own; a reload changes all of it.
+//! Logging with Patroni's levels, to stderr or to log files. A reload can change every setting.
 mod files;
 mod line;
 mod queue;
@@ -23,7 +23,7 @@ use queue::Sink;
 use surus_pure::config::Log;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// The variable that overrides the configured level by a filter of targets.
+/// Environment variable that overrides the configured level with a per-target filter.
 const FILTER: &str = "SURUS_LOG";
 
 pub use line::CRITICAL;
@@ -41,10 +41,10 @@ struct Controls {
 
 static CONTROLS: OnceLock<Controls> = OnceLock::new();
 
-/// Begins logging.
+/// Initializes logging.
 ///
 /// # Errors
-/// The log directory cannot be written to, or logging has begun before.
+/// Returns an error if the log directory is not writable or logging is already initialized.
 pub fn begin(config: &Log) -> Result<(), Problem> {
     let output = Output(Arc::new(Mutex::new(open(config)?)));
     let (filter, filter_handle) = reload::Layer::new(filter(config));
@@ -55,10 +55,11 @@ pub fn begin(config: &Log) -> Result<(), Problem> {
     CONTROLS.set(controls).map_err(|_| "log: it has begun already".into())
 }
 
-/// Applies a changed configuration; does nothing where logging never began.
+/// Applies a changed configuration. Does nothing if logging was never initialized.
 ///
 /// # Errors
-/// The log directory cannot be written to: the log goes on as it was.
+/// Returns an error if the log directory is not writable. The previous configuration then stays in
+/// effect.
 pub fn change(config: &Log) -> Result<(), Problem> {
     let Some(controls) = CONTROLS.get() else { return Ok(()) };
     let fresh = open(config)?;
@@ -69,10 +70,10 @@ pub fn change(config: &Log) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Longest wait for lines that are not written yet, before the process ends.
+/// Maximum time to wait for unwritten lines before the process exits.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
 
-/// Waits until all lines are written, for a second at most. Call it before the process ends.
+/// Waits up to one second for all lines to be written. Call this before the process exits.
 pub fn flush() {
     if let Some(controls) = CONTROLS.get() {
         controls.output.queue().flush(FLUSH_MAX);
@@ -94,7 +95,7 @@ fn lines(config: &Log, output: Output) -> Lines {
     fmt::layer().with_writer(output).with_ansi(false).event_format(Line::of(config)).boxed()
 }
 
-/// The way to the present destination of lines.
+/// A handle to the current log destination.
 #[derive(Clone)]
 struct Output(Arc<Mutex<Queue>>);
 
@@ -104,7 +105,7 @@ impl Output {
     }
 }
 
-/// Gets each line as a whole, and never waits.
+/// Each `write` receives one complete line and never blocks.
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.queue().put(bytes);
@@ -128,10 +129,11 @@ fn open(config: &Log) -> Result<Queue, Problem> {
     Queue::to(sink(config)?).context("log")
 }
 
-/// A file of lines beside the log; it is put away, and the one before it removed, at `bytes_max`.
+/// Opens an additional line-oriented log file. It is rotated at `bytes_max`, and one old file is
+/// kept.
 ///
 /// # Errors
-/// The file cannot be written to; the sentence names it.
+/// Returns an error that names the file if it is not writable.
 pub fn file(path: &Path, bytes_max: usize) -> Result<Queue, Problem> {
     let config =
         Log { file_size_bytes: bytes_max, file_num: 1, mode: Some(0o600), ..Log::default() };
@@ -149,7 +151,8 @@ fn sink(config: &Log) -> Result<Sink, Problem> {
 mod tests {
     use super::*;
 
-    /// Operators look there, and the reload has told them that it counts.
+    /// Operators will look in the new directory, because the reload reported that the change took
+    /// effect.
     #[test]
     fn a_reload_moves_the_log_and_changes_its_level() {
         let place = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,9 @@
-//! Files of lines: `surus.log`, and behind it `surus.log.1` and so on; a line is never torn apart.
+//! Rotating log files: `surus.log`, then `surus.log.1` and so on. A line is never split across
+//! files.
 //!
-//! Others rotate in the same directory: Debian's logrotate does for /var/log/postgresql. So nothing is
-//! remembered of what lies there, and a rotation that fails is no reason to stop writing.
+//! Other tools may rotate files in the same directory, as Debian's logrotate does in
+//! /var/log/postgresql. The directory contents are therefore never cached, and a failed rotation
+//! does not stop logging.
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -10,32 +12,33 @@ use std::path::{Path, PathBuf};
 use surus_pure::config::Log;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// `surus.log` or another such file, with the permission bits of `log.mode` whatever the umask says.
+/// A rotating log file such as `surus.log`. It has the permissions in `log.mode` regardless of the
+/// umask.
 pub struct Files {
     file: File,
     path: PathBuf,
     mode: Option<u32>,
-    /// A longer file is put away, in bytes.
+    /// Size in bytes above which the file is rotated.
     bytes_max: u64,
-    /// Number of old files that are kept.
+    /// Number of rotated files to keep.
     kept: usize,
 }
 
 impl Files {
-    /// Opens the log in `dir`, which is made where it is absent. A symbolic link in its place is
-    /// refused: the directory may be one that PostgreSQL's account writes to.
+    /// Opens the log file in `dir`, creating the directory if necessary. Refuses to follow a
+    /// symbolic link, because PostgreSQL's OS user may have write access to the directory.
     ///
     /// # Errors
-    /// The place, and what is wrong with it.
+    /// Returns an error with the path and the reason.
     pub fn open(config: &Log, dir: &Path) -> Result<Files, Problem> {
         fs::create_dir_all(dir).context(format_args!("log.dir: {}", dir.display()))?;
         Files::at(config, &dir.join("surus.log")).context("log.dir")
     }
 
-    /// Opens the file at `path`, in a directory that exists.
+    /// Opens the file at `path`, whose directory must exist.
     ///
     /// # Errors
-    /// The place, and what is wrong with it.
+    /// Returns an error with the path and the reason.
     pub fn at(config: &Log, path: &Path) -> Result<Files, Problem> {
         let file = open(path, config.mode).map_err(|error| match path.is_symlink() {
             true => format!("{} is a symbolic link: remove it", path.display()),
@@ -56,8 +59,8 @@ impl Files {
         name.into()
     }
 
-    /// Puts the file away as the newest of the old ones, and begins another. Where it was taken away
-    /// already, only that.
+    /// Rotates the current file and opens a new one. If the current file was already moved away,
+    /// only opens a new one.
     fn rotate(&mut self) -> io::Result<()> {
         if fs::symlink_metadata(&self.path).is_ok() {
             for number in (1..self.kept).rev() {
@@ -69,12 +72,12 @@ impl Files {
             }
         }
         self.file = open(&self.path, self.mode)?;
-        // Of a time when more were kept.
+        // Remove files that remain from a higher `file_num` setting.
         (self.kept + 1..).take_while(|number| fs::remove_file(self.old(*number)).is_ok()).count();
         Ok(())
     }
 
-    /// Begins another file where others have put this one away, and may remove it soon.
+    /// Reopens the path if another tool has rotated the file and may remove it soon.
     fn follow(&mut self) -> io::Result<()> {
         let place = |meta: fs::Metadata| (meta.dev(), meta.ino());
         let there = fs::symlink_metadata(&self.path).map(place).ok();
@@ -86,7 +89,7 @@ impl Files {
 }
 
 impl Write for Files {
-    /// Writes all of a line, to the old file where there cannot be a new one.
+    /// Writes a complete line. Uses the old file if a new one cannot be opened.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let is_long = self.file.metadata().is_ok_and(|meta| meta.len() > self.bytes_max);
         let rotated = if is_long { self.rotate() } else { self.follow() };
@@ -99,7 +102,7 @@ impl Write for Files {
     }
 }
 
-/// Replaces what lies at `to`; does nothing where nothing is at `from`.
+/// Renames `from` to `to`, replacing any existing file. Does nothing if `from` does not exist.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -107,7 +110,8 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Opens a file to append to it, and sets its mode, from which the umask took bits.
+/// Opens a file for appending and sets its mode explicitly, because the umask may have cleared some
+/// bits.
 fn open(path: &Path, mode: Option<u32>) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).append(true).custom_flags(libc::O_NOFOLLOW);
@@ -120,7 +124,7 @@ fn open(path: &Path, mode: Option<u32>) -> io::Result<File> {
         meta.is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o777 != *mode)
     };
     if let Some(mode) = mode.filter(is_other) {
-        file.set_permissions(Permissions::from_mode(mode)).ok(); // it may be another account's
+        file.set_permissions(Permissions::from_mode(mode)).ok(); // another OS user may own the file
     }
     Ok(file)
 }
@@ -145,14 +149,14 @@ mod tests {
         let newest = std::fs::read_to_string(dir.path().join("surus.log")).expect("it reads");
         let before = std::fs::read_to_string(dir.path().join("surus.log.1")).expect("it reads");
         assert!((before + &newest).ends_with("line 42 of some length\n"));
-        // A daemon that is started again goes on where it was.
+        // A restarted daemon appends to the existing file.
         let mut log = Files::open(&config, dir.path()).expect("it opens");
         writeln!(log, "again").expect("it writes");
         let after = std::fs::read_to_string(dir.path().join("surus.log")).expect("it reads");
         assert_eq!(after, newest + "again\n");
     }
 
-    /// Debian's logrotate does so in /var/log/postgresql, and a failure ended the daemon.
+    /// Debian's logrotate rotates files in /var/log/postgresql, which must not make logging fail.
     #[test]
     fn files_that_others_rotate_are_no_obstacle() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -179,8 +183,8 @@ mod tests {
         assert_eq!(text.matches("fourth").count(), 5, "{text}");
     }
 
-    /// logrotate renames the log, and removes it some days later with all that was written to it since.
-    /// Source: EnterpriseDB/repmgr#465, #485.
+    /// logrotate renames the log file and removes it a few days later, along with everything
+    /// written to it in the meantime. Source: EnterpriseDB/repmgr#465, #485.
     #[test]
     fn a_log_that_others_put_away_is_begun_anew() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -196,7 +200,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).expect("it reads"), "three\n");
     }
 
-    /// PostgreSQL's account may write to /var/log/postgresql, and Surus may be root.
+    /// PostgreSQL's OS user can write to /var/log/postgresql, and Surus may run as root.
     #[test]
     fn link_in_place_of_the_log_is_neither_written_to_nor_opened_up() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -217,7 +221,7 @@ mod tests {
         assert!(problem.says("surus.log is a symbolic link: remove it"), "{problem}");
     }
 
-    /// The umask of a service is 022 or stricter: what open(2) is told is cut by it.
+    /// A service's umask is 022 or stricter, and it clears bits from the mode passed to open(2).
     #[test]
     fn files_have_the_mode_that_is_written_new_and_old_ones() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! A line of the log in the form that `log.format` gives it, by default Patroni's.
+//! Formats a log line according to `log.format`. The default is Patroni's format.
 use std::fmt;
 use std::process;
 use std::thread;
@@ -13,16 +13,17 @@ use tracing_subscriber::registry::LookupSpan;
 
 use surus_pure::config::{Log, LogField, LogFormat};
 
-/// Target of an error after which the daemon ends: Python has a level for it, `tracing` has none.
+/// Target for errors after which the daemon exits. Python has a CRITICAL level, but `tracing` does
+/// not.
 pub const CRITICAL: &str = "surus::critical";
 
-/// The keys whose values come from the event, and those that are the same in each line.
+/// The JSON keys whose values come from the event, and the static fields of every line.
 type Keys = (Vec<(String, LogField)>, Map<String, Value>);
 
-/// The configured form.
+/// The configured line format.
 pub struct Line {
     format: LogFormat,
-    /// The keys of a line of JSON; `None`: lines are plain.
+    /// The keys of a JSON line, or `None` for plain text.
     json: Option<Keys>,
     dateformat: Option<String>,
 }
@@ -34,7 +35,7 @@ impl Line {
         Line { format: config.format.clone(), json, dateformat: config.dateformat.clone() }
     }
 
-    /// A line, without its end.
+    /// Renders a line without the trailing newline.
     fn render(&self, value: impl Fn(LogField) -> String) -> String {
         let Some((fields, fixed)) = &self.json else { return self.format.render(value) };
         let shown = fields.iter().map(|(key, field)| (key.clone(), Value::String(value(*field))));
@@ -71,14 +72,14 @@ where
     ) -> fmt::Result {
         let mut message = String::new();
         context.format_fields(Writer::new(&mut message), event)?;
-        // Once a line: its milliseconds would else be those of the next second now and then.
+        // Read the clock once per line. Otherwise the milliseconds could belong to the next second.
         let now = Zoned::now();
         let line = self.render(|field| self.value(field, &now, event.metadata(), &message));
         writeln!(writer, "{line}")
     }
 }
 
-/// Python's name of the level.
+/// Returns Python's name for the level.
 fn level(meta: &Metadata<'_>) -> &'static str {
     match *meta.level() {
         Level::ERROR if meta.target() == CRITICAL => "CRITICAL",
@@ -101,7 +102,7 @@ fn time(now: &Zoned, dateformat: Option<&str>) -> String {
 mod tests {
     use super::*;
 
-    /// Tools that collect them look for these keys. Source: patroni/patroni#2982.
+    /// Log collectors depend on these keys. Source: patroni/patroni#2982.
     #[test]
     fn a_line_of_json_has_the_keys_that_are_configured() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
@@ -114,7 +115,7 @@ mod tests {
         assert_eq!(shown(&plain), "Time Level: Message");
     }
 
-    /// Tools that read Patroni's log find the level behind 24 characters.
+    /// Tools that parse Patroni's log expect the level after 24 characters.
     #[test]
     fn time_has_pythons_form_unless_another_is_configured() {
         let at: Zoned = "2026-01-31T07:05:00.123+01:00[+01:00]".parse().expect("a time");
@@ -122,7 +123,7 @@ mod tests {
         assert_eq!(time(&at, Some("%H:%M %z")), "07:05 +0100");
     }
 
-    /// Alerts go by them, and CRITICAL is the end of the daemon.
+    /// Alerts match on the level names, and CRITICAL means that the daemon exits.
     #[test]
     fn levels_have_pythons_names() {
         let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /d, self_addr: 'h:2'}\n\

@@ -1,8 +1,8 @@
-//! Lines on their way to the log, written by a thread of their own.
+//! A queue of log lines that a dedicated thread writes.
 //!
-//! A pipe that nobody reads, a journal that hangs or a dead disk holds up whoever writes to it. The
-//! daemon must not be held up: its lease would run out, and its guard would stop PostgreSQL. So a
-//! line waits for its turn, and while too many wait, further ones are dropped and counted.
+//! A full pipe, a hung journald or a failed disk blocks the writer. The daemon must not block,
+//! because its lease would expire and its guard would stop PostgreSQL. Lines are therefore queued,
+//! and while the queue is full, further lines are dropped and counted.
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -10,15 +10,16 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Lines that may wait, as many as Patroni has by default.
+/// Queue capacity in lines, equal to Patroni's default.
 const LINES_MAX: usize = 1000;
-/// Pause between two looks whether all is written.
+/// Interval between checks that the queue has drained.
 const STEP: Duration = Duration::from_millis(2);
 
-/// The destination of lines.
+/// The destination of log lines.
 pub type Sink = Box<dyn Write + Send>;
 
-/// The way to a destination; its thread ends once the last copy is dropped and all is written.
+/// A handle to a log destination. The writer thread exits once the last clone is dropped and the
+/// queue has drained.
 #[derive(Clone)]
 pub struct Queue {
     to: SyncSender<Vec<u8>>,
@@ -28,8 +29,9 @@ pub struct Queue {
 
 impl Queue {
     /// Starts the thread that writes to `sink`.
+    ///
     /// # Errors
-    /// The kernel has no thread left.
+    /// Returns an error if the thread cannot be created.
     pub fn to(sink: Sink) -> std::io::Result<Queue> {
         let (to, lines) = sync_channel(LINES_MAX);
         let queue = Queue { to, waiting: Arc::default(), dropped: Arc::default() };
@@ -39,7 +41,7 @@ impl Queue {
         Ok(queue)
     }
 
-    /// Takes a whole line; never waits.
+    /// Enqueues a complete line. Never blocks.
     pub fn put(&self, line: &[u8]) {
         self.waiting.fetch_add(1, SeqCst);
         if self.to.try_send(line.to_vec()).is_err() {
@@ -48,7 +50,7 @@ impl Queue {
         }
     }
 
-    /// Waits until all lines are written, for `at_most`.
+    /// Waits up to `at_most` for all lines to be written.
     pub fn flush(&self, at_most: Duration) {
         let begun = Instant::now();
         while self.waiting.load(SeqCst) > 0 && begun.elapsed() < at_most {
@@ -59,12 +61,12 @@ impl Queue {
 
 fn write_all(lines: &Receiver<Vec<u8>>, mut sink: Sink, waiting: &AtomicU64, dropped: &AtomicU64) {
     for line in lines {
-        // Nobody is left who could be told of a failure.
+        // There is nowhere to report a failure.
         let _ = sink.write_all(&line).and_then(|()| sink.flush());
         waiting.fetch_sub(1, SeqCst);
         let lost = dropped.swap(0, SeqCst);
         if lost > 0 {
-            // This line takes its place behind those that wait.
+            // This warning is queued behind the waiting lines.
             tracing::warn!(lost, "lines of this log were dropped: it could not be written to");
         }
     }
@@ -77,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes one line for each permit; what it took is kept.
+    /// A sink that accepts one line per permit and stores it.
     struct Stuck(Receiver<()>, Arc<Mutex<Vec<u8>>>);
 
     impl Write for Stuck {
@@ -103,7 +105,7 @@ mod tests {
         }
         queue.flush(Duration::from_millis(20));
         assert!(begun.elapsed() < Duration::from_secs(5));
-        // One is being written, the others wait.
+        // One line may be in the writer; the rest are queued.
         let dropped = queue.dropped.load(SeqCst);
         assert!((99..=100).contains(&dropped), "{dropped}");
         drop(permit);
@@ -112,7 +114,7 @@ mod tests {
         assert!(text.starts_with("0\n1\n2\n") && text.lines().count() >= LINES_MAX);
     }
 
-    /// Says when it begins to write, and ends when it may.
+    /// A sink that signals when a write starts and completes the write when permitted.
     struct Watched(SyncSender<()>, Receiver<()>);
 
     impl Write for Watched {
@@ -127,7 +129,7 @@ mod tests {
         }
     }
 
-    /// The last one has the reason for which the daemon ends.
+    /// The last line contains the reason why the daemon exits.
     #[test]
     fn a_line_that_is_being_written_still_waits() {
         let ((begins, begun), (permit, permits)) = (sync_channel(0), sync_channel(0));

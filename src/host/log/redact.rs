@@ -1,20 +1,21 @@
-//! Removal of passwords from the output of programs before it is kept or shown.
+//! Redacts passwords from the output of external commands before it is stored or displayed.
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
 use surus_pure::config::redact::{HIDDEN, named_secrets, redacted_text};
 use surus_pure::config::{Config, JoinToken, PgUser, Secret};
 
-/// Shortest secret that is replaced: a shorter one would match everywhere.
+/// Minimum length of a secret that is redacted. A shorter one would match everywhere.
 const SECRET_CHARS_MIN: usize = 4;
-/// The same for one that only its name tells.
+/// Minimum length of a secret that is recognized only by the name of its option or variable.
 const RANDOM_CHARS_MIN: usize = 8;
-/// Shortest line that counts as one of a key in PEM.
+/// Minimum length of a line that is treated as part of a PEM key.
 const KEY_CHARS_MIN: usize = 40;
 
 static KNOWN: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
-/// Adds the secrets of a configuration, and those of the environment; earlier ones are kept.
+/// Registers the secrets in a configuration and in the environment. Previously registered secrets
+/// are kept.
 pub fn learn(config: &Config) {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -26,7 +27,7 @@ pub fn learn(config: &Config) {
             known.push(secret);
         }
     }
-    // A longer one may hold a shorter one.
+    // Replace longer secrets first, because they may contain shorter ones.
     known.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
 }
 
@@ -52,10 +53,11 @@ fn secrets_of(config: &Config) -> Vec<String> {
     all.into_iter().flatten().map(|secret| secret.0.clone()).chain(options).collect()
 }
 
-/// Secrets of the operator's own programs: in their options and commands, and in the environment, from which backup
-/// tools take theirs.
+/// Returns the secrets of the operator's external commands: in their options and command lines, and
+/// in the environment, where backup tools read them.
 fn of_programs(config: &Config, environment: &BTreeMap<String, String>) -> Vec<String> {
-    // Names also tell of words and paths, as `credential-type: default` does: hidden, they would be so everywhere.
+    // A secret-like name can also hold an ordinary word or path, as in `credential-type: default`.
+    // Such a value would then be redacted everywhere.
     let looks_random = |value: &String| {
         let has_digit = value.contains(|c: char| c.is_ascii_digit());
         has_digit && value.chars().count() >= RANDOM_CHARS_MIN && !value.starts_with('/')
@@ -64,7 +66,8 @@ fn of_programs(config: &Config, environment: &BTreeMap<String, String>) -> Vec<S
     found.filter(looks_random).collect()
 }
 
-/// A line of a program's output without secrets; `None` when it repeats a statement.
+/// Returns a line of command output with its secrets redacted, or `None` if the line quotes an SQL
+/// statement.
 pub fn shown(line: &str) -> Option<String> {
     if repeats_a_statement(line) {
         return None;
@@ -77,28 +80,30 @@ pub fn shown(line: &str) -> Option<String> {
     Some(text)
 }
 
-/// True for lines in which psql and the server repeat a failed statement, with its literals.
+/// Returns true for the lines in which psql and the server quote a failed statement, including its
+/// literals.
 fn repeats_a_statement(line: &str) -> bool {
     let words = ["STATEMENT:", "QUERY:", "CONTEXT:"];
     let begins = line.trim_start().starts_with("LINE ");
     begins || words.iter().any(|word| line.contains(word))
 }
 
-/// The line without the values of a row that PostgreSQL refuses: they may be keys of the application. In whatever
-/// language the server says so, they stand in brackets.
+/// Redacts the values of a row that PostgreSQL rejects, because they may be application keys. They
+/// are in parentheses in every server locale.
 fn hide_row(line: &str) -> String {
     let Some(detail) = line.find("DETAIL:") else { return line.to_owned() };
     let mut brackets = line[detail..].match_indices('(').map(|(at, _)| detail + at);
     let Some(row) = brackets.find(|at| is_row(line, *at)) else { return line.to_owned() };
-    // The names of the columns may stay: `Key (api)=(x1)`.
+    // Column names are kept: `Key (api)=(x1)`.
     let names = line[row..].find(")=(").filter(|_| line[..row].ends_with("Key "));
     let begin = row + names.map_or(1, |length| length + 3);
     let end = line.rfind(')').filter(|end| *end >= begin).unwrap_or(line.len());
     format!("{}{HIDDEN}{}", &line[..begin], &line[end..])
 }
 
-/// True where the bracket at `at` may begin a row. What explains a failed start is none: a system call, as in
-/// `shmget(key=…)`, what stands behind a version, as in `15.3 (Debian …)`, and the mode of a file, as in `(0700)`.
+/// Returns true if the parenthesis at `at` may start a row. Details that explain a failed start are
+/// not rows: a system call such as `shmget(key=…)`, a version suffix such as `15.3 (Debian …)`, or
+/// a file mode such as `(0700)`.
 fn is_row(line: &str, at: usize) -> bool {
     let (before, inside) = (&line[..at], line[at + 1..].split(')').next().unwrap_or_default());
     let is_call = before.ends_with(|c: char| c.is_ascii_alphanumeric());
@@ -107,7 +112,7 @@ fn is_row(line: &str, at: usize) -> bool {
     !(is_call || is_of_version || is_mode)
 }
 
-/// The line without what its form gives away: lines of a private key, and verifiers of passwords.
+/// Redacts secrets that are recognizable by their format: private key lines and password verifiers.
 fn hide_by_form(line: &str) -> String {
     let is_base64 = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=');
     if line.len() >= KEY_CHARS_MIN && !line.starts_with('/') && line.chars().all(is_base64) {
@@ -120,7 +125,8 @@ fn hide_by_form(line: &str) -> String {
     line.split(' ').map(shown).collect::<Vec<_>>().join(" ")
 }
 
-/// The place at which PostgreSQL's form of a password begins: it is enough to log in, or to guess the password.
+/// Returns the offset at which a PostgreSQL password verifier starts. A verifier is sufficient to
+/// log in or to guess the password.
 fn verifier(word: &str) -> Option<usize> {
     let is_md5 = |at: &usize| {
         let digits = word[at + 3..].chars().take_while(char::is_ascii_hexdigit).count();
@@ -129,8 +135,9 @@ fn verifier(word: &str) -> Option<usize> {
     word.find("SCRAM-SHA-256$").or_else(|| word.find("md5").filter(is_md5))
 }
 
-/// The line up to a literal that an error quotes, as in `syntax error at or near "'…'"`: where the word before it is
-/// missing or misspelt, that is the password. Other languages have other quotes.
+/// Truncates the line at a literal that an error quotes, as in `syntax error at or near "'…'"`. If
+/// the preceding keyword is missing or misspelled, that literal is the password. Other locales use
+/// other quotation marks.
 fn hide_quoted_literal(line: &str) -> String {
     let is_literal = |text: &str| {
         let name = text.strip_prefix('"').and_then(|name| name.chars().next());
@@ -138,7 +145,7 @@ fn hide_quoted_literal(line: &str) -> String {
         begins.iter().any(|begin| text.starts_with(begin))
             || name.is_some_and(char::is_alphanumeric)
     };
-    // Without its quotes a password is a name to PostgreSQL, and mostly has a digit.
+    // PostgreSQL treats an unquoted password as an identifier. Most passwords contain a digit.
     let is_unquoted = |text: &str| {
         let word = text.split('"').next().unwrap_or_default();
         word.contains(char::is_alphabetic) && word.contains(|c: char| c.is_ascii_digit())
@@ -156,14 +163,14 @@ fn hide_quoted_literal(line: &str) -> String {
     line.to_owned()
 }
 
-/// The literal behind the word PASSWORD, up to the end of the line when it does not end there.
+/// Redacts the literal after the word PASSWORD, up to the end of the line if it is unterminated.
 fn hide_literals(line: &str) -> String {
     let lower = line.to_ascii_lowercase();
     let (mut out, mut at) = (String::new(), 0);
     while let Some(found) = lower[at..].find("password") {
         let end = at + found + "password".len();
         let literal = line[end..].trim_start();
-        // As a shell shows it, or between dollar signs: its end is not seen from here.
+        // The literal is shell-quoted or dollar-quoted, so its end cannot be determined here.
         if ["'\\", "\"", "\\", "$"].iter().any(|begin| literal.starts_with(begin)) {
             out.push_str(&line[at..line.len() - literal.len()]);
             return out + HIDDEN;
@@ -183,7 +190,8 @@ fn hide_literals(line: &str) -> String {
     out
 }
 
-/// Bytes up to and including the quote that ends it; doubled and escaped ones do not.
+/// Returns the length in bytes up to and including the closing quote. Doubled and escaped quotes do
+/// not close the literal.
 fn literal_length(text: &str) -> usize {
     let mut chars = text.char_indices().peekable();
     while let Some((index, c)) = chars.next() {
@@ -205,7 +213,7 @@ fn literal_length(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// Each key that holds one, as a program may repeat any of them.
+    /// Every password setting is covered, because an external command may print any of them.
     #[test]
     fn every_password_of_the_file_is_known() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2', password: word-1, \
@@ -223,7 +231,7 @@ mod tests {
         assert_eq!(known, all);
     }
 
-    /// A backup tool named the key that the service has for it.
+    /// A backup tool may print the key that it gets from the service's environment.
     #[test]
     fn secrets_of_the_operators_programs_are_known() {
         let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2'}\nrestapi: {listen: 'h:1'}\n\
@@ -297,7 +305,7 @@ mod tests {
         }
     }
 
-    /// The mode, or the version, that PostgreSQL asked for was hidden as a row.
+    /// The file mode or version that PostgreSQL requires must not be redacted as if it were a row.
     #[test]
     fn what_explains_a_failed_start_is_told_whole() {
         for line in [
