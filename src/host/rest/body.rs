@@ -1,4 +1,5 @@
-//! The body of a change: bounded in size and nesting, JSON, an object; anything else changes nothing.
+//! Reads the body of a change request. It must be a JSON object of limited size and nesting depth;
+//! otherwise nothing is changed.
 use std::time::Duration;
 
 use actix_web::http::header::{CONTENT_LENGTH, IF_MATCH, TRANSFER_ENCODING};
@@ -10,13 +11,13 @@ use super::auth::audit::Asked;
 use super::reply::Reply;
 use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
 
-/// Longest body in bytes.
+/// Maximum body size in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Limit for receiving a body (SEC-41).
+/// Timeout for receiving a body (SEC-41).
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A body that is not read yet.
+/// A request body that has not been read yet.
 pub struct Body<'a> {
     /// The request, for its headers.
     pub request: &'a HttpRequest,
@@ -37,7 +38,7 @@ impl Body<'_> {
         Ok(object)
     }
 
-    /// Reads an optional body; a missing one counts as `{}`.
+    /// Reads an optional body. A missing body is treated as `{}`.
     pub async fn optional(self) -> Result<Map<String, Value>, Reply> {
         if !self.comes_in_pieces() && self.length()?.unwrap_or(0) == 0 {
             return Ok(Map::new());
@@ -45,7 +46,7 @@ impl Body<'_> {
         self.read().await
     }
 
-    /// The version in `If-Match`; `None`, for `*` or no header, means any.
+    /// Returns the version in `If-Match`, or `None` (any version) if the header is `*` or absent.
     pub fn if_match(&self) -> Result<Option<u64>, Reply> {
         let Some(header) = self.request.headers().get(IF_MATCH) else {
             return Ok(None);
@@ -60,7 +61,8 @@ impl Body<'_> {
         }
     }
 
-    /// True for a body without a length in advance (`Transfer-Encoding: chunked`): the limit counts while it is read.
+    /// Returns true for a body of unknown length (`Transfer-Encoding: chunked`). The size limit is
+    /// then enforced while reading.
     fn comes_in_pieces(&self) -> bool {
         self.request.headers().contains_key(TRANSFER_ENCODING)
     }
@@ -90,7 +92,7 @@ impl Body<'_> {
             Err(_) => return Err(too_large()),
         };
         if bytes.is_empty() {
-            return Ok(Map::new()); // proxies send a missing one in pieces, of which there are none
+            return Ok(Map::new()); // proxies may send a missing body as chunked and empty
         }
         let depth = nesting::depth(&bytes);
         if depth > NESTING_MAX {

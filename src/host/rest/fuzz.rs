@@ -15,7 +15,7 @@ use crate::daemon::panics;
 use crate::rest::handle::Handle;
 use surus_pure::view::View;
 
-/// Starts a run in the input: `REPEAT, n, byte` stands for 2^n copies of `byte`. Fuzzers produce a
+/// Starts a run in the input: `REPEAT, n, byte` expands to 2^n copies of `byte`. Fuzzers produce a
 /// few kilobytes, but the limits of the HTTP parser are at 64 and 128 KiB.
 const REPEAT: u8 = 0xff;
 const BYTES_MAX: usize = 512 * 1024;

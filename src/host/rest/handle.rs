@@ -1,7 +1,8 @@
-//! Requests of the REST interface to the running daemon, and their replies.
+//! Requests from the REST API to the running daemon, and their replies.
 //!
-//! Only REST handlers hold a [`Handle`]. Reads never wait: they take the latest published [`View`].
-//! Changes go over a channel to the node and come back on a oneshot.
+//! Only REST handlers hold a [`Handle`]. Reads never wait, because they use the latest published
+//! [`View`]. Changes are sent to the node over a channel, and the reply comes back on a oneshot
+//! channel.
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -18,76 +19,83 @@ use surus_pure::patroni::failsafe::PromiseRequest;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, View};
 
-/// Shortest wait for a change in ms: by then a majority that is there has an arbiter, also after a failure.
+/// Minimum timeout for a change, in ms. This is long enough for a reachable majority to elect an
+/// arbiter after a failure.
 const PROPOSE_WAIT_MS_MIN: Millis = 10_000;
 
-/// Longest wait in ms for a change that is put into the log: as long as the operator gives a store. Its client waits so
-/// long, and the node proposes it again meanwhile.
+/// Returns the timeout in ms for a change that is proposed to the Raft log, based on the configured
+/// `retry_timeout`. The client waits this long, and the node retries the proposal in the meantime.
 pub fn propose_wait_ms(dynamic: &Dynamic) -> Millis {
     dynamic.retry_timeout_ms.max(PROPOSE_WAIT_MS_MIN)
 }
 
-/// A request that the node's actor answers.
+/// A request that the node's actor handles.
 pub enum Request {
-    /// Put a command into the log; answered when it is applied here, or with the reason for a
-    /// failure (no quorum, refused).
+    /// Proposes a command to the Raft log. The reply is sent once it is applied locally, or
+    /// contains the reason for the failure (no quorum, rejected).
     Propose { command: Command, reply: oneshot::Sender<Result<Outcome, Problem>> },
-    /// Check a change of the dynamic configuration, written as a PATCH, before it is stored; `Err` names the setting
-    /// that is refused.
+    /// Validates a change to the dynamic configuration, in PATCH form, before it is stored. The
+    /// error names the rejected setting.
     Vet { change: Value, reply: oneshot::Sender<Result<(), Problem>> },
-    /// Restart PostgreSQL now. `Err` is Patroni's reason (`restart failed`, `<task> already in
+    /// Restarts PostgreSQL now. The error is Patroni's reason (`restart failed`, `<task> already in
     /// progress`, …).
     Restart { timeout_ms: Option<u64>, reply: oneshot::Sender<Result<(), Problem>> },
-    /// Rebuild this replica. Answered when started or refused.
+    /// Reinitializes this replica. The reply is sent once the operation has started or was refused.
     Reinitialize {
-        /// Even while another task is in progress.
+        /// Whether to proceed even while another task is in progress.
         force: bool,
         reinit: ReinitOptions,
         reply: oneshot::Sender<Result<(), Problem>>,
     },
-    /// Cancel a reinitialize; answered with true if there was one.
+    /// Cancels a reinitialize. The reply is true if one was in progress.
     CancelReinitialize { reply: oneshot::Sender<Result<bool, Problem>> },
-    /// Read the configuration file again and apply it. Answered with the changes that are not in
-    /// force yet, a sentence each; `Err` lists the faults of the file.
+    /// Reloads and applies the configuration file. The reply has one message for each change that
+    /// is not yet in effect. The error lists the file's validation errors.
     Reload { reply: oneshot::Sender<Result<Vec<String>, Problem>> },
-    /// Set or clear what `/patroni` shows as `scheduled_restart`; the node runs it when due.
+    /// Sets or clears the `scheduled_restart` that `/patroni` reports. The node performs the
+    /// restart when it is due.
     ScheduleRestart { schedule: Option<Value>, reply: oneshot::Sender<Result<bool, Problem>> },
-    /// Draw another key for this node; answered with it.
+    /// Generates a new key for this node. The reply contains the public key.
     Rekey { reply: oneshot::Sender<Result<NodeKey, Problem>> },
-    /// Draw a key for a snapshot of the cluster's state; not answered where there can be none.
+    /// Generates a key for a snapshot of the cluster state. No reply is sent if that is not
+    /// possible.
     DrawSnapshotKey { reply: oneshot::Sender<SnapshotKey> },
-    /// Tell this node's key, after which no member can go back to the version before; the view shows when it is done.
+    /// Publishes this node's key, after which no member can be downgraded to the previous version.
+    /// Completion is visible in the view.
     EndUpgrade,
-    /// Hand Raft's leadership over to this voter; the view shows when it is done.
+    /// Transfers the Raft leadership to this voter. Completion is visible in the view.
     MoveArbiter { to: RaftId },
-    /// Dial this member at an address that the log does not have; the view shows when it answers.
+    /// Connects to this member at an address that is not in the Raft log. The view shows when the
+    /// member responds.
     MoveMember { id: RaftId, addr: String },
-    /// Promise a leader without an arbiter to lead nowhere meanwhile; answered with the time in ms that is promised.
+    /// Promises a leader that has no arbiter that this node will not become leader for a period.
+    /// The reply is the promised period in ms.
     Promise { request: PromiseRequest, reply: oneshot::Sender<Result<Millis, Problem>> },
-    /// The facts about the node's host; answered when its disks have answered.
+    /// Requests the facts about the node's host. The reply is sent once its disks have responded.
     HostFacts { reply: oneshot::Sender<HostFacts> },
-    /// The whole dump of this node as JSON.
+    /// Requests the complete dump of this node as JSON.
     Dump { reply: oneshot::Sender<Value> },
 }
 
-/// The REST interface's access to the daemon.
+/// The REST API's handle to the daemon.
 #[derive(Clone)]
 pub struct Handle {
-    /// The configuration file's content; a reload replaces it.
+    /// The contents of the configuration file. A reload replaces them.
     pub config: Arc<std::sync::RwLock<Arc<Config>>>,
     /// The latest view of the cluster.
     pub view: watch::Receiver<Arc<View>>,
-    /// The latest view of this node's machines.
+    /// The latest view of this node's state machines.
     pub local: watch::Receiver<Arc<LocalView>>,
-    /// The dynamic configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: watch::Receiver<Arc<Dynamic>>,
-    /// Requests to the node; a sender waits while the queue is full.
+    /// Requests to the node. A sender waits while the queue is full.
     pub requests: mpsc::Sender<Request>,
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl Handle {
-    /// That of a node with this file, which publishes nothing and takes no requests.
+    /// Returns a handle to a fake node with this configuration, which publishes nothing and accepts
+    /// no requests.
     pub(crate) fn made_up(file: &str) -> Handle {
         let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle {

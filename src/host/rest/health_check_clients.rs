@@ -1,5 +1,6 @@
-//! The clients that ask again and again whether this node leads, as load balancers do. `surus ctl doctor` compares what
-//! the members have seen: one that a balancer does not ask gets no clients when it leads.
+//! Tracks clients that repeatedly check whether this node is the leader, as load balancers do.
+//! `surus ctl doctor` compares the members' observations, because a member that a load balancer
+//! does not check receives no clients when it becomes the leader.
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -8,24 +9,24 @@ use std::time::{Duration, Instant};
 use actix_web::{HttpRequest, web};
 use serde_json::{Value, json};
 
-/// A balancer asks at least twice in this time.
+/// A load balancer checks at least twice within this window.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Limit of addresses that are remembered.
+/// Maximum number of tracked addresses.
 const ADDRESSES_MAX: usize = 100;
 
-/// The last two requests of an address.
+/// Times of the last two requests from an address.
 struct Asked {
     before: Option<Instant>,
     last: Instant,
 }
 
 struct Seen {
-    /// The time since which requests are noted.
+    /// The time at which tracking started.
     since: Instant,
     by_address: BTreeMap<IpAddr, Asked>,
 }
 
-/// Remembers them by address.
+/// The observed load balancers, by address.
 pub struct Balancers(Mutex<Seen>);
 
 impl Default for Balancers {
@@ -39,12 +40,12 @@ impl Balancers {
         Balancers(Mutex::new(Seen { since, by_address: BTreeMap::new() }))
     }
 
-    /// Of the interface that this request came to.
+    /// Returns the tracker of the listener that received this request.
     pub fn of(request: &HttpRequest) -> Option<&web::Data<Balancers>> {
         request.app_data()
     }
 
-    /// Notes a request; `segment` is the first one of its path.
+    /// Records a request. `segment` is the first segment of its path.
     pub fn note(&self, request: &HttpRequest, segment: &str) {
         let client = request.peer_addr().map(|at| at.ip().to_canonical());
         if let Some(client) = client.filter(|_| asks_who_leads(segment)) {
@@ -61,8 +62,8 @@ impl Balancers {
         }
     }
 
-    /// The address of each, and the time between its last two requests. Null: this interface was not watched for long
-    /// enough.
+    /// Returns each load balancer's address and the interval between its last two requests. Returns
+    /// null until a full window has been observed.
     pub fn shown(&self) -> Value {
         self.shown_at(Instant::now())
     }
@@ -82,7 +83,7 @@ impl Balancers {
 }
 
 impl Seen {
-    /// Forgets the address that was silent for the longest time where there is no room for this one.
+    /// Evicts the least recently seen address if there is no capacity for `client`.
     fn make_room(&mut self, client: IpAddr) {
         if self.by_address.len() < ADDRESSES_MAX || self.by_address.contains_key(&client) {
             return;
@@ -94,7 +95,7 @@ impl Seen {
     }
 }
 
-/// True for the paths by which the server that takes writes is looked for.
+/// Returns true for the paths that are used to find the writable server.
 fn asks_who_leads(segment: &str) -> bool {
     let has = |word: &&str| segment.contains(*word);
     segment.is_empty()
@@ -132,7 +133,7 @@ mod tests {
         assert_eq!(shown(&balancers, after(115)), Some(vec![]), "it is gone");
     }
 
-    /// It told nothing until its first request, and `doctor` left out the member that no balancer knows (CON-18).
+    /// Otherwise `doctor` would skip exactly the member that no load balancer checks (CON-18).
     #[test]
     fn a_member_that_no_client_has_asked_tells_so() {
         let begin = Instant::now();

@@ -1,7 +1,7 @@
-//! Patroni's HTTP interface.
+//! The Patroni-compatible REST API.
 //!
-//! Reads answer from the node's latest published view and never wait for Raft. Changes go through
-//! [`Handle::requests`]; a call that takes long holds only its own connection.
+//! Reads are served from the node's latest published view and never wait for Raft. Changes go
+//! through [`Handle::requests`], and a slow request blocks only the connection that it arrived on.
 pub(crate) mod auth;
 mod body;
 #[cfg(feature = "testing")]
@@ -31,20 +31,21 @@ use surus_pure::config::{HostPort, RestRole};
 use surus_pure::patroni::auth::roles;
 use surus_pure::patroni::snapshot::Snapshot;
 
-/// Backlog of connections that are not accepted yet.
+/// Maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1024;
 
 /// Starts listening on `restapi.listen`. The server runs when the result is awaited or spawned.
 ///
 /// # Errors
-/// The address cannot be bound, or a file of TLS cannot be used; the sentence names it.
+/// Returns an error that names the address that cannot be bound or the TLS file that cannot be
+/// used.
 pub async fn serve(handle: Handle) -> io::Result<Server> {
     let config = current(&handle);
     let tls = Tls::of(&config).map_err(io::Error::other)?;
     serve_at(handle, &config.restapi.listen, tls)
 }
 
-/// As [`serve`], on the address `listen`.
+/// Like [`serve`], but listens on `listen`.
 fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
     let told = |error: io::Error| {
         let text = format!(
@@ -56,7 +57,8 @@ fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Serv
     for listener in &opened {
         rustix::net::listen(listener, BACKLOG)?;
     }
-    // Last: a daemon that cannot listen must not take the socket of one that does.
+    // Open the Unix socket last, so that a daemon that cannot listen does not take over the socket
+    // of a running daemon.
     let local = server::unix_socket::open(&current(&handle));
     server::listener::serve((opened, local), tls, handle).map_err(told)
 }
@@ -66,7 +68,7 @@ fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
     guard.clone()
 }
 
-/// Calls `read` with this node's present state.
+/// Calls `read` with this node's current state.
 fn snapshot<T>(handle: &Handle, read: impl FnOnce(&Snapshot) -> T) -> T {
     let (view, local) = (handle.view.borrow().clone(), handle.local.borrow().clone());
     let (dynamic, config) = (handle.dynamic.borrow().clone(), current(handle));
@@ -79,7 +81,7 @@ fn snapshot<T>(handle: &Handle, read: impl FnOnce(&Snapshot) -> T) -> T {
     })
 }
 
-/// Handles one request. The first segment of the path names the handler, as in Patroni.
+/// Handles one request. The first path segment selects the handler, as in Patroni.
 async fn dispatch(
     request: HttpRequest,
     payload: web::Payload,
@@ -99,7 +101,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
     let segment = segment(request.path());
     match *request.method() {
         Method::GET => answer(request, handle, segment).await,
-        // Balancers and monitors ask so, whatever the path.
+        // Load balancers and monitoring systems use these methods on any path.
         Method::HEAD | Method::OPTIONS => Reply::bare(answer(request, handle, segment).await.code),
         ref method if roles::needed(method.as_str(), segment).is_some() => {
             auth::audit::change(request, payload, handle).await
@@ -118,8 +120,8 @@ async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply 
     routes::read::get(handle, segment, request.path(), request.query_string()).await
 }
 
-/// Answers the reads that depend on who asks. All others go without the request, as clients send no password with
-/// them.
+/// Handles the reads whose response depends on the client's identity. All other reads ignore
+/// credentials, because clients do not send any with them.
 async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     let path = request.path();
     match segment {
@@ -127,7 +129,8 @@ async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) ->
             Ok(()) => routes::read::events(handle),
             Err(refusal) => refusal,
         },
-        // With all its secrets: as a change of the configuration.
+        // A snapshot contains all secrets, so it needs the same authorization as a configuration
+        // change.
         "snapshot" => match auth::access::check_read(request, handle).await {
             Ok(asker) => match roles::may(asker.role, "GET", segment) {
                 Ok(()) => routes::read::saved(handle).await,
@@ -143,7 +146,7 @@ async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) ->
             routes::read::doctor(handle, is_admin, balancers).await
         }
         _ if is_configuration(path) => {
-            // Where nothing is hidden no password is asked for, and no name is looked up.
+            // If there is nothing to redact, skip authentication and DNS lookups.
             let sees_all =
                 !routes::read::has_secrets(handle) || auth::access::is_admin(request, handle).await;
             routes::read::configuration(handle, segment, sees_all)
@@ -152,12 +155,13 @@ async fn read_by_login(request: &HttpRequest, handle: &Handle, segment: &str) ->
     }
 }
 
-/// The first segment of a path, which names the handler.
+/// Returns the first segment of a path, which selects the handler.
 fn segment(path: &str) -> &str {
     path.trim_start_matches('/').split('/').next().unwrap_or_default()
 }
 
-/// True for the dynamic configuration, and for the key under which Patroni stores it.
+/// Returns true for the path of the dynamic configuration and for the DCS key under which Patroni
+/// stores it.
 fn is_configuration(path: &str) -> bool {
     let mut segments = path.split('/').filter(|segment| !segment.is_empty());
     match segments.next() {

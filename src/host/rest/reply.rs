@@ -1,4 +1,4 @@
-//! A reply: status code, body and the configured headers.
+//! A REST response: status code, body and the configured headers.
 use actix_web::http::StatusCode;
 use actix_web::http::header::{
     CONTENT_TYPE, ETAG, HeaderName, HeaderValue, SERVER, WARNING, WWW_AUTHENTICATE,
@@ -10,29 +10,29 @@ use surus_pure::config::RestApi;
 use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::patroni::{Answer, PATRONI_VERSION};
 
-/// A reply before the configured headers are added.
+/// A response before the configured headers are added.
 #[derive(Debug)]
 pub struct Reply {
     /// HTTP status code.
     pub code: u16,
     content: Content,
-    /// ETag: the version that was read, which a later `If-Match` may name.
+    /// The ETag: the version that was read, for use in a later `If-Match`.
     etag: Option<String>,
-    /// `Warning` headers: parts of the request without an effect.
+    /// `Warning` headers for the parts of the request that have no effect.
     warnings: Vec<String>,
 }
 
 #[derive(Debug)]
 enum Content {
-    /// Only a status line: probes, HEAD, OPTIONS.
+    /// Only a status line, for probes, HEAD and OPTIONS.
     Bare,
     Json(String),
-    /// An action's plain sentence, which Patroni calls `text/html`.
+    /// The plain-text result of an action, which Patroni labels as `text/html`.
     Text(String),
     Metrics(String),
-    /// The page of a refused request.
+    /// The error page for a refused request.
     Error(String),
-    /// 401 with the challenge.
+    /// A 401 response with an authentication challenge.
     Challenge(String),
 }
 
@@ -41,7 +41,7 @@ impl Reply {
         Reply { code, content, etag: None, warnings: Vec::new() }
     }
 
-    /// The sentence of an answer in words; empty for data.
+    /// Returns the message of a text response, or an empty string for a data response.
     pub fn sentence(&self) -> &str {
         match &self.content {
             Content::Text(text) | Content::Error(text) | Content::Challenge(text) => text,
@@ -49,12 +49,12 @@ impl Reply {
         }
     }
 
-    /// Adds the version as an ETag, which `If-Match` may name later.
+    /// Adds the version as an ETag, for use in a later `If-Match`.
     pub fn versioned(self, version: u64) -> Reply {
         Reply { etag: Some(format!("\"{version}\"")), ..self }
     }
 
-    /// Adds a `Warning` header for each sentence.
+    /// Adds a `Warning` header for each message.
     pub fn warned(self, warnings: Vec<String>) -> Reply {
         Reply { warnings, ..self }
     }
@@ -79,7 +79,7 @@ impl Reply {
         Reply::new(401, Content::Challenge(text.to_owned()))
     }
 
-    /// A page that says what was wrong with the request.
+    /// Returns an error page that explains what was wrong with the request.
     pub fn error(code: u16, text: impl ToString) -> Reply {
         Reply::new(code, Content::Error(text.to_string()))
     }
@@ -91,7 +91,7 @@ impl From<Answer> for Reply {
     }
 }
 
-/// The reply as bytes on the wire.
+/// Converts the reply to an HTTP response.
 pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
     let code = StatusCode::from_u16(reply.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::build(code);
@@ -117,7 +117,7 @@ pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
         response.insert_header((ETAG, etag));
     }
     for warning in reply.warnings {
-        // 199: a warning of no kind that the standard lists (RFC 7234, section 5.5).
+        // 199 is the code for a miscellaneous warning (RFC 7234, section 5.5).
         let text = format!("199 surus \"{}\"", warning.replace('"', "'"));
         if let Ok(text) = HeaderValue::from_str(&text) {
             response.append_header((WARNING, text));
@@ -135,7 +135,8 @@ fn server_header(tokens: &str) -> String {
     }
 }
 
-/// Headers that cannot be sent as written are left out; the configuration warns about them.
+/// Adds the configured extra headers. Invalid headers are skipped; configuration validation warns
+/// about them.
 fn extra_headers(response: &mut HttpResponseBuilder, restapi: &RestApi) {
     for (name, value) in &restapi.http_extra_headers {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

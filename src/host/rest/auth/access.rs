@@ -1,6 +1,7 @@
-//! Access control for changes: the allowlist first, then who asks, by a certificate or a password. Reads are open.
-//! Without any of these rules changes are taken from this host and the members alone: a change of
-//! the configuration can make every node run a program.
+//! Access control for changes: first the allowlist, then authentication by certificate or password.
+//! Reads are unrestricted. If none of these rules is configured, changes are accepted only from
+//! this host and from members, because a configuration change can make every node run an arbitrary
+//! command.
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -23,27 +24,28 @@ use surus_pure::patroni::auth::basic::{self, Refusal};
 const FROM_AFAR: &str = "without restapi.authentication changes are taken from this host and the \
     members alone, and through no proxy; set it, or restapi.allowlist";
 
-/// Headers by which a proxy tells whose request it passes on.
+/// Headers that a proxy adds to a forwarded request.
 const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
 const ONLY_READS: &str = "over plain HTTP other hosts may only read here (restapi.plain): run the \
     command on this member's own host, or ask by https";
 
-/// Limit for a read to wait until the names of hosts are looked up that tell who asks.
+/// Timeout for the DNS lookups that authorize a read.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 const NOT_LOOKED_UP: &str = "the names of the hosts that may ask could not be looked up in time: \
     try again, or name their addresses in restapi.allowlist";
 
-/// Whoever asks for a change.
+/// The client that requests a change.
 pub struct Asker {
-    /// Name of the login, or the subject of the client's certificate; `anybody` where neither is asked for.
+    /// The user name, or the subject of the client certificate. `anybody` if neither is required.
     pub name: String,
-    /// The rights.
+    /// The client's role, which determines its privileges.
     pub role: RestRole,
 }
 
 impl Asker {
-    /// Let in by other rules than a password, which know no roles.
+    /// Returns a client that was admitted without a password. Such rules have no roles, so the
+    /// client is an admin.
     fn without_login(request: &HttpRequest) -> Asker {
         let name = match (request.conn_data::<Local>(), request.conn_data::<Certified>()) {
             (Some(Local(uid)), _) => format!("uid {uid}"),
@@ -53,7 +55,7 @@ impl Asker {
         Asker { name, role: RestRole::Admin }
     }
 
-    /// The user of `restapi.users` that has the certificate of this connection.
+    /// Returns the user in `restapi.users` whose certificate this connection presented.
     fn by_certificate(request: &HttpRequest, restapi: &RestApi) -> Option<Asker> {
         let shown = &request.conn_data::<Certified>()?.fingerprint;
         let user = restapi.users.iter().find(|user| user.cert_sha256.as_ref() == Some(shown))?;
@@ -61,7 +63,8 @@ impl Asker {
     }
 }
 
-/// Checks origin, allowlist and password, in Patroni's order. An account that the kernel answers for needs none.
+/// Checks the origin, the allowlist and the password, in Patroni's order. A client on the Unix
+/// socket is authenticated by the kernel and skips these checks.
 pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Asker, Reply> {
     if request.conn_data::<Local>().is_some() {
         return Ok(Asker::without_login(request));
@@ -99,12 +102,14 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Asker, Repl
     Err(Reply::text(403, FROM_AFAR))
 }
 
-/// True where a proxy says that others have asked: its own place says nothing about them.
+/// Returns true if a proxy forwarded the request, in which case the source address does not
+/// identify the client.
 fn is_forwarded(request: &HttpRequest) -> bool {
     OF_PROXIES.iter().any(|name| request.headers().contains_key(*name))
 }
 
-/// Refuses what others on the way could read or change, where `restapi.plain` says so.
+/// Refuses an unencrypted request from a remote host if `restapi.plain` requires that, because it
+/// could be read or modified in transit.
 fn check_plain(request: &HttpRequest, restapi: &RestApi) -> Result<(), Reply> {
     let stays_here = request.peer_addr().is_some_and(|at| at.ip().to_canonical().is_loopback());
     if restapi.plain_changes || request.conn_data::<Encrypted>().is_some() || stays_here {
@@ -117,14 +122,15 @@ async fn is_near(client: Option<IpAddr>, members: &[String]) -> bool {
     client.is_some_and(|ip| ip.to_canonical().is_loopback()) || allowed(client, members).await
 }
 
-/// Address of the client, for records.
+/// Returns the client's address for audit records.
 pub fn client(request: &HttpRequest) -> String {
     let address = request.peer_addr().map(|address| address.ip().to_canonical().to_string());
     address.unwrap_or_else(|| unix_socket::NAME.into())
 }
 
-/// True for a reader who sees the secrets of the configuration: with an admin's password from anywhere, as it may be
-/// backed up where nothing may be changed from; where no password is asked for, by the rules for changes.
+/// Returns true if the client may read the secrets in the configuration. An admin password is
+/// accepted from any address, so that a host that may not make changes can still take a backup. If
+/// no password is required, the rules for changes apply.
 pub async fn is_admin(request: &HttpRequest, handle: &Handle) -> bool {
     match login(request, handle).await {
         Ok(Some(asker)) => asker.role == RestRole::Admin,
@@ -136,23 +142,24 @@ pub async fn is_admin(request: &HttpRequest, handle: &Handle) -> bool {
     }
 }
 
-/// As [`check`], for a read: the DNS may not answer, and reads never wait for others.
+/// Like [`check`], but with a timeout, because DNS may be unresponsive and reads must not block on
+/// other systems.
 pub async fn check_read(request: &HttpRequest, handle: &Handle) -> Result<Asker, Reply> {
     let checked = timeout(LOOKUP_MAX, check(request, handle)).await;
     checked.unwrap_or_else(|_| Err(Reply::text(503, NOT_LOOKED_UP)))
 }
 
-/// True for a reader with any login, and for all where there is none.
+/// Returns true if the client is authenticated as any user, or if no authentication is configured.
 pub async fn is_trusted(request: &HttpRequest, handle: &Handle) -> bool {
     prove_reader(request, handle).await.is_ok()
 }
 
-/// As [`is_trusted`], with the answer for others.
+/// Like [`is_trusted`], but returns the error response for an untrusted client.
 pub async fn prove_reader(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     login(request, handle).await.map(drop)
 }
 
-/// The user that reads; `None`: no user is asked for.
+/// Authenticates the client of a read. Returns `None` if no authentication is required.
 async fn login(request: &HttpRequest, handle: &Handle) -> Result<Option<Asker>, Reply> {
     let config = current(handle);
     if !config.restapi.asks_for_password() || request.conn_data::<Local>().is_some() {
@@ -162,12 +169,14 @@ async fn login(request: &HttpRequest, handle: &Handle) -> Result<Option<Asker>, 
     prove(request, &config.restapi, handle).await.map(Some)
 }
 
-/// Finds out who asks. A wrong password is answered late, and many close the address out.
+/// Authenticates the client. The response to a wrong password is delayed, and repeated failures
+/// block the address.
 async fn prove(request: &HttpRequest, restapi: &RestApi, handle: &Handle) -> Result<Asker, Reply> {
     let has_logins = restapi.logins().next().is_some();
     let received = request.headers().get(AUTHORIZATION).filter(|_| has_logins);
     let received = received.map(|value| value.as_bytes());
-    // A password is sent on purpose; a certificate is shown to every host that asks for one.
+    // A password takes precedence. It is sent deliberately, whereas a certificate is presented to
+    // any server that requests one.
     if received.is_none()
         && let Some(asker) = Asker::by_certificate(request, restapi)
     {
@@ -197,7 +206,8 @@ async fn prove(request: &HttpRequest, restapi: &RestApi, handle: &Handle) -> Res
     Err(Reply::challenge(&refused(request, restapi, refusal)))
 }
 
-/// Patroni's words, and for a client that has only a certificate why that does not count: a renewed one is another.
+/// Returns Patroni's refusal message. For a client with only a certificate, adds that no user has
+/// its fingerprint, which changes on renewal.
 fn refused(request: &HttpRequest, restapi: &RestApi, refusal: Refusal) -> String {
     let text = refusal.text();
     let counts = restapi.users.iter().any(|user| user.cert_sha256.is_some());
@@ -209,8 +219,8 @@ fn refused(request: &HttpRequest, restapi: &RestApi, refusal: Refusal) -> String
     }
 }
 
-/// True when connections from this address may take the reserved slots: an entry of the allowlist,
-/// a member, this host. Names are not resolved for it.
+/// Returns true if this address may use the reserved connection slots: it is on the allowlist,
+/// belongs to a member, or is loopback. Host names are not resolved.
 pub(crate) fn is_favoured(client: IpAddr, handle: &Handle) -> bool {
     let client = client.to_canonical();
     let listed = &current(handle).restapi.allowlist;
@@ -235,7 +245,8 @@ async fn allowed(client: Option<IpAddr>, entries: &[String]) -> bool {
     false
 }
 
-/// True when the address or network `entry` contains the client; `None` when it is a host name.
+/// Returns whether the address or network `entry` contains the client, or `None` if `entry` is a
+/// host name.
 pub(crate) fn network_contains(entry: &str, client: IpAddr) -> Option<bool> {
     Network::parse(entry).map(|network| network.contains(client))
 }

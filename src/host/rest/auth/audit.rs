@@ -1,5 +1,6 @@
-//! Every change that an operator asks for leaves who, from where, what, and what came of it (SEC-36): in the log
-//! of the cluster, or in a file of this node where it was refused. The answer names the record.
+//! Audits every change that an operator requests: who, from where, what, and the result (SEC-36).
+//! The record goes to the cluster's event log, or to a local file if the request was refused. The
+//! response contains the record's ID.
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, rt, web};
 use serde_json::{Map, Value};
@@ -17,20 +18,20 @@ use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::events::{Event, Operator};
 use surus_pure::patroni::events;
 
-/// The part of a request's body that changes something, as its handler read it.
+/// The part of a request body that describes the change, as parsed by its handler.
 pub struct Asked(pub Map<String, Value>);
 
-/// The header with the id of a request for a change.
+/// The response header that contains the request ID.
 const HEADER: &str = "x-surus-request";
 
-/// Names a change in the log line of a panic. Changes run in tasks of their own, outside the
-/// connection's.
+/// Names a change in the log line of a panic. Each change runs in a separate task, outside the
+/// connection's task.
 const SUBJECT: &str = "a REST request";
 
-/// The id of a request for a change: in its answer, the log and its record.
+/// The ID of a change request. It appears in the response, the log file and the audit record.
 struct Id(String);
 
-/// Adds the id to the answer, if the request has one.
+/// Adds the request ID to the response, if the request has one.
 pub fn name(request: &HttpRequest, mut response: HttpResponse) -> HttpResponse {
     let extensions = request.extensions();
     let id = extensions.get::<Id>().and_then(|Id(id)| HeaderValue::from_str(id).ok());
@@ -40,7 +41,8 @@ pub fn name(request: &HttpRequest, mut response: HttpResponse) -> HttpResponse {
     response
 }
 
-/// Carries a change out for whom it may be done. It goes on, and is recorded, when its client is gone.
+/// Authorizes and performs a change. The change completes and is recorded even if the client
+/// disconnects.
 pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {
     let at = clock::wall();
     request.extensions_mut().insert(Id(format!("{:016x}", random_id())));
@@ -56,8 +58,8 @@ pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handl
         // Contained separately, so that a change that panics is still recorded.
         let reply = contain(SUBJECT, changed(&request, payload, &handle, asker.role)).await;
         let reply = reply.unwrap_or_else(internal_error);
-        // A leader asks for promises with each renewal, and no operator does.
-        // A check on behalf of a witness changes nothing, and the witness records the request.
+        // `/failsafe` is requested by the leader on every lease renewal, never by an operator. A
+        // check on behalf of a witness changes nothing, and the witness records the request.
         if !matches!(segment(request.path()), "failsafe" | "check-config") {
             record(&request, &handle, event(&request, &handle, at, &asker.name, &reply));
         }
@@ -95,7 +97,7 @@ fn refused(request: &HttpRequest, event: &Event) {
     }
 }
 
-/// Puts the event into the log, for which no client waits.
+/// Proposes the event to the Raft log without making the client wait.
 fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     if let Some(Operator { by, from, code, request: id, .. }) = &event.operator {
         tracing::info!("{} by {by} from {from}: {code} (request {id})", event.what);
@@ -105,7 +107,8 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     }
     let (reply, outcome) = oneshot::channel();
     let command = Command::NoteEvent { event: event.clone() };
-    // The node proposes it even if this interface is about to move to another address.
+    // Send the proposal immediately, so that the node gets it even if the REST API is about to move
+    // to another address.
     let sent = handle.requests.try_send(Request::Propose { command, reply });
     let request = request.clone();
     rt::spawn(contain(SUBJECT, async move {
@@ -115,8 +118,8 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     }));
 }
 
-/// The request was not let in, or asked for what cannot be. A conflict is none: without a majority the change may
-/// still happen.
+/// Returns true if the request was unauthorized or invalid. A conflict is not a refusal, because a
+/// change that lacked a majority may still take effect.
 fn is_refusal(code: u16) -> bool {
     (400..500).contains(&code) && code != 409
 }
@@ -125,7 +128,7 @@ fn is_refusal(code: u16) -> bool {
 mod tests {
     use super::*;
 
-    /// The log of the cluster has to know of a change that may still happen.
+    /// The cluster's event log must record a change that may still take effect.
     #[test]
     fn a_conflict_is_no_refusal() {
         let codes = [200, 202, 400, 401, 403, 409, 412, 429, 500, 503];

@@ -1,5 +1,6 @@
-//! `audit.jsonl` in `raft.data_dir`: the changes that were refused, and those that the log of the cluster could
-//! not take (SEC-36). Bounded, as strangers write it: so many lines a second, and two files.
+//! Writes `audit.jsonl` in `raft.data_dir`, which records refused changes and changes that could
+//! not be added to the cluster's event log (SEC-36). Unauthenticated clients can cause writes, so
+//! the file is rate-limited and rotated, with at most two files.
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -10,24 +11,24 @@ use surus_pure::patroni::events;
 use surus_pure::patroni::format::python_json;
 
 const NAME: &str = "audit.jsonl";
-/// Longest file; one of before is kept beside it.
+/// Size in bytes at which the file is rotated. One old file is kept.
 const BYTES_MAX: usize = 1 << 20;
-/// Lines in one [`WINDOW`]; further ones are counted.
+/// Maximum number of lines per [`WINDOW`]. Further requests are only counted.
 const LINES_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The way to the file.
+/// The local audit file.
 pub struct Refused {
-    /// `None`: there is no such directory, or no file can be written there.
+    /// The writer, or `None` if the directory does not exist or is not writable.
     file: Option<Queue>,
     written: Mutex<Written>,
 }
 
 #[derive(Default)]
 struct Written {
-    /// Begin of the window, and lines in it.
+    /// Start of the current window and the number of lines written in it.
     window: Option<(Instant, u32)>,
-    /// Requests since the last line that have none.
+    /// Number of requests omitted since the last line.
     left_out: u64,
 }
 
@@ -43,7 +44,7 @@ impl Refused {
         Refused { file, written: Mutex::default() }
     }
 
-    /// Writes a line for this request; never waits.
+    /// Writes a line for this request. Never blocks.
     pub fn note(&self, event: &Event) {
         let Some(file) = &self.file else { return };
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
@@ -58,7 +59,8 @@ impl Refused {
 }
 
 impl Written {
-    /// The number of requests that were left out before this one; `None`: so is this one.
+    /// Returns the number of requests omitted before this one, or `None` if this request must be
+    /// omitted too.
     fn takes(&mut self, now: Instant) -> Option<u64> {
         let (since, lines) =
             self.window.filter(|(since, _)| now < *since + WINDOW).unwrap_or((now, 0));
@@ -87,7 +89,7 @@ mod tests {
         assert_eq!(written.takes(begin + WINDOW), Some(0));
     }
 
-    /// The file has the names of operators, and must not seem complete where lines were left out.
+    /// The file contains operator names, and it must not appear complete if lines were omitted.
     #[test]
     fn a_record_is_private_and_tells_what_is_missing_before_it() {
         let place = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,5 @@
-//! Protection against requests that pages of other sites make by a browser (SEC-27). Other clients
-//! send no `Origin`, and may use any name for this node.
+//! Protects against cross-site requests from browsers (SEC-27). Other clients send no `Origin`
+//! header and may use any name for this node.
 use std::net::IpAddr;
 
 use actix_web::HttpRequest;
@@ -14,7 +14,7 @@ use crate::rest::reply::Reply;
 const UNKNOWN_NAME: &str =
     "this node is not known by that name; use the name of restapi.connect_address";
 
-/// Refuses a change that a page of another site asks for.
+/// Refuses a change that a page from another site requests.
 pub fn check(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
     let site = header("sec-fetch-site").unwrap_or("none");
@@ -35,8 +35,8 @@ pub fn check(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     if json { Ok(()) } else { Err(Reply::text(415, "send Content-Type: application/json")) }
 }
 
-/// Refuses to read for a page of another site what only the place that a request comes from lets it read. The name of
-/// that site can lead to this node, and a browser does not say whose page asks by `GET`.
+/// Protects reads that are authorized only by their source address against DNS rebinding. Another
+/// site's name can resolve to this node, and a browser sends no origin with such a `GET`.
 pub fn check_name(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     let host = request.headers().get(HOST).and_then(|value| value.to_str().ok());
     let is_ours = host.is_none_or(|host| is_known(host_name(host), handle));
@@ -46,7 +46,7 @@ pub fn check_name(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     }
 }
 
-/// `host` without its port and brackets.
+/// Returns `host` without its port and brackets.
 fn host_name(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
@@ -54,13 +54,13 @@ fn host_name(host: &str) -> &str {
     }
 }
 
-/// True for an address, and for a name that the configuration has: a foreign DNS zone can point
-/// other names at this node.
+/// Returns true for an IP address or a configured host name. Other names are not trusted, because
+/// any DNS zone can point a name at this node.
 fn is_known(name: &str, handle: &Handle) -> bool {
     let config = current(handle);
     let restapi = &config.restapi;
     let host = rustix::system::uname();
-    // Browsers write a name in small letters, however it stands in the configuration.
+    // Browsers send host names in lowercase, whatever the configuration uses.
     let is_named = |known: &str| known.eq_ignore_ascii_case(name);
     let own = [&restapi.listen.host, &restapi.connect_address.host, &config.raft.self_addr.host];
     name.parse::<IpAddr>().is_ok()

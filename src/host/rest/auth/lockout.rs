@@ -1,4 +1,5 @@
-//! Limits on wrong passwords: a delay for each, and a closed address after many (SEC-25).
+//! Limits password guessing: every wrong password is delayed, and repeated failures block the
+//! address (SEC-25).
 use std::collections::BTreeMap;
 use std::iter;
 use std::net::IpAddr;
@@ -8,26 +9,27 @@ use std::time::{Duration, Instant};
 
 use crate::rest::server::connection_limit::network_of;
 
-/// Delay of the answer to a wrong password.
+/// Delay before the response to a wrong password.
 pub const DELAY: Duration = Duration::from_millis(200);
-/// Wrong passwords in one [`WINDOW`] after which an address is refused for another one.
+/// Number of wrong passwords within one [`WINDOW`] after which an address is blocked for another
+/// window.
 const MAX: u32 = 10;
-/// The same for one network of IPv6.
+/// The corresponding limit for one IPv6 network.
 const PER_NETWORK_MAX: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(60);
-/// Limit of addresses that are remembered.
+/// Maximum number of tracked addresses.
 const ADDRESSES_MAX: usize = 1024;
 const LOG_EVERY: Duration = Duration::from_secs(1);
 
-/// Wrong passwords since the start of this process.
+/// Number of wrong passwords since this process started.
 static ALL: AtomicU64 = AtomicU64::new(0);
 
-/// The number of wrong passwords since the start, for the metrics.
+/// Returns the number of wrong passwords since this process started, for the metrics.
 pub fn all() -> u64 {
     ALL.load(Ordering::Relaxed)
 }
 
-/// The address and, for IPv6, its network, each with its limit.
+/// Returns the address and, for IPv6, its network, each with its limit.
 fn limits(address: IpAddr) -> impl Iterator<Item = (IpAddr, u32)> {
     let network = network_of(address).map(|network| (network, PER_NETWORK_MAX));
     iter::once((address, MAX)).chain(network)
@@ -35,7 +37,7 @@ fn limits(address: IpAddr) -> impl Iterator<Item = (IpAddr, u32)> {
 
 #[derive(Default)]
 struct Inner {
-    /// By address: begin of the window, and wrong passwords in it.
+    /// For each address, the start of its window and the number of wrong passwords in it.
     wrong: BTreeMap<IpAddr, (Instant, u32)>,
     told_at: Option<Instant>,
     untold: u32,
@@ -46,7 +48,7 @@ struct Inner {
 pub struct Guesses(Mutex<Inner>);
 
 impl Inner {
-    /// Forgets the address with the oldest window where there is no room for this one.
+    /// Evicts the address with the oldest window if there is no capacity for `address`.
     fn make_room(&mut self, address: IpAddr) {
         if self.wrong.len() < ADDRESSES_MAX || self.wrong.contains_key(&address) {
             return;
@@ -59,8 +61,9 @@ impl Inner {
 }
 
 impl Guesses {
-    /// True when this address has sent too many wrong passwords, or its network has. The latter does not count for one
-    /// that is `favoured`: its neighbours would lock it out.
+    /// Returns true if this address or its network has sent too many wrong passwords. The network
+    /// limit does not apply to a preferred address, because other hosts in its network could
+    /// otherwise lock it out.
     pub fn is_closed(&self, address: IpAddr, favoured: bool, now: Instant) -> bool {
         let mut inner = self.lock();
         inner.wrong.retain(|_, (since, _)| now < *since + WINDOW);
@@ -69,7 +72,8 @@ impl Guesses {
         limits(address).any(|(at, max)| counts(at) && count(at) >= max)
     }
 
-    /// Counts a wrong password; returns the number since the last log line, at most once a second.
+    /// Records a wrong password. At most once a second, returns the number of failures since the
+    /// last log line.
     pub fn note(&self, address: IpAddr, now: Instant) -> Option<u32> {
         ALL.fetch_add(1, Ordering::Relaxed);
         let mut inner = self.lock();
@@ -115,7 +119,7 @@ mod tests {
         }
     }
 
-    /// A host of IPv6 has another address for each guess.
+    /// An IPv6 host can use a different address for each guess.
     /// Spec: SEC-25.
     #[test]
     fn a_network_of_ipv6_is_closed_after_a_hundred() {
@@ -128,7 +132,8 @@ mod tests {
         assert_eq!((closed_after, guesses.is_closed(at(2, 1), false, now)), (Some(99), false));
     }
 
-    /// Guesses from ever new networks filled the memory, and had others forgotten first.
+    /// Guesses from many different networks must neither exhaust memory nor evict newer entries
+    /// first.
     #[test]
     fn of_many_addresses_the_oldest_are_forgotten() {
         let (guesses, begin) = (Guesses::default(), Instant::now());
@@ -148,7 +153,7 @@ mod tests {
         assert_eq!(guesses.lock().wrong.len(), ADDRESSES_MAX);
     }
 
-    /// However late in the first window the last guess was.
+    /// The block lasts a full window, however late in the first window the last guess was.
     #[test]
     fn an_address_is_closed_for_a_whole_window() {
         let (guesses, begin) = (Guesses::default(), Instant::now());

@@ -1,9 +1,9 @@
-//! The hosts that the members name for their REST interfaces.
+//! Lists the hosts in the members' REST API addresses.
 use crate::rest::handle::Handle;
 use crate::rest::snapshot;
 use surus_pure::config::HostPort;
 
-/// Hosts of the members' REST addresses.
+/// Returns the host of each member's REST API address.
 pub(crate) fn member_hosts(handle: &Handle) -> Vec<String> {
     snapshot(handle, |snapshot| {
         let members = snapshot.view.cluster.members.values();

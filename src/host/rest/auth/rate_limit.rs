@@ -1,8 +1,9 @@
-//! The requests of one address in a second (SEC-41).
+//! Limits the number of requests per address and second (SEC-41).
 //!
-//! What is too many is refused, but for health checks, which are answered late: behind one address there may be the load
-//! balancers of a whole site, and they would take the primary for down. They are counted apart: an order from
-//! there is not refused for them.
+//! Excess requests are refused, except for health checks, which are only delayed. The load
+//! balancers of a whole site may share one address, and a refusal would make them consider the
+//! primary down. Health checks are counted separately, so they never cause a command from the same
+//! address to be refused.
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -18,24 +19,26 @@ use crate::rest::segment;
 use crate::rest::server::connection_limit::network_of;
 use surus_pure::patroni::auth::roles::depends_on_login;
 
-/// Limit for one address, or for one network of IPv6: of health checks, and of all else.
+/// Maximum requests per second from one address or IPv6 network. It applies separately to health
+/// checks and to all other requests.
 const MAX: u32 = 100;
 const SECOND: Duration = Duration::from_secs(1);
-/// Delay of an answer beyond the limit: a health check is still answered within 50 ms (SEC-43).
+/// Delay of a response beyond the limit. A health check still gets its response within 50 ms
+/// (SEC-43).
 const DELAY: Duration = Duration::from_millis(40);
 const REFUSED: &str =
     "more than 100 requests came from this address within a second: wait for one, then ask again";
 
-/// The first segments of what is read by people and monitoring, and by no load balancer, beside the reads that depend on
-/// a login.
+/// First path segments that operators and monitoring systems read, but load balancers do not. Reads
+/// that depend on authentication are classified separately.
 const DATA: [&str; 7] =
     ["cluster", "history", "leader-changes", "members", "metrics", "replica-build", "tokens"];
 
 #[derive(Default)]
 struct Counted {
-    /// Begin of the second; `None`: nothing was asked yet.
+    /// Start of the current second, or `None` before the first request.
     since: Option<Instant>,
-    /// The health checks (`true`) of an address, and its other requests.
+    /// Request counts per address, for health checks (`true`) and for other requests.
     by_address: BTreeMap<(IpAddr, bool), u32>,
 }
 
@@ -44,7 +47,8 @@ struct Counted {
 pub struct Rates(Mutex<Counted>);
 
 impl Rates {
-    /// Counts a request; true where its address has made too many of the kind in this second.
+    /// Counts a request. Returns true if its address has made too many requests of that kind in
+    /// this second.
     fn is_too_fast(&self, address: IpAddr, may_be_check: bool, now: Instant) -> bool {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if counted.since.is_none_or(|since| now >= since + SECOND) {
@@ -57,11 +61,11 @@ impl Rates {
     }
 }
 
-/// Holds up a client that asks too fast, and refuses it all but health checks. This host, the members and those that the
-/// allowlist names may ask as they like.
+/// Delays a client that exceeds the rate limit, and refuses its requests except for health checks.
+/// This host, the members and the addresses on the allowlist are exempt.
 ///
 /// # Errors
-/// The refusal.
+/// Returns the response for a refused request.
 pub async fn pace(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     let Some(rates) = request.app_data::<web::Data<Rates>>() else { return Ok(()) };
     let Some(client) = request.peer_addr().map(|at| at.ip().to_canonical()) else { return Ok(()) };
@@ -75,7 +79,7 @@ pub async fn pace(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
     if !is_too_fast || access::is_favoured(client, handle) {
         return Ok(());
     }
-    // A refusal that costs nothing to get would be asked for all the faster.
+    // Delay refusals too. Otherwise the client would only retry faster.
     tokio::time::sleep(DELAY).await;
     if may_be_check { Ok(()) } else { Err(Reply::text(429, REFUSED)) }
 }
@@ -102,8 +106,9 @@ mod tests {
         assert_eq!([late("fd00::1", 1000), late("fd00::2", 1000)], [50, 150], "one host has both");
     }
 
-    /// The code of the refusal of a request whose address has made so many health checks, and others, within a second
-    /// that lasts for longer than the test.
+    /// Returns the status code with which a request is refused after its address has made the given
+    /// numbers of health checks and other requests. The one-second window is set to outlast the
+    /// test.
     async fn refused((method, path): (Method, &str), [checks, others]: [u32; 2]) -> Option<u16> {
         let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                     restapi: {listen: 127.0.0.1}\n";
@@ -133,7 +138,7 @@ mod tests {
         }
     }
 
-    /// The balancers of a site may ask from one address, and so may its operators.
+    /// A site's load balancers and its operators may share one address.
     /// Spec: SEC-41.
     #[tokio::test]
     async fn health_checks_take_no_order_its_turn() {

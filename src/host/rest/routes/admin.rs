@@ -1,4 +1,4 @@
-//! Configuration, reload, restart and reinitialize.
+//! REST handlers for configuration changes, reload, restart and reinitialize.
 use std::time::Duration;
 
 use actix_web::HttpMessage;
@@ -25,16 +25,16 @@ use surus_pure::patroni::{Answer, standby};
 use surus_pure::problem::{Problem, problem};
 use surus_pure::view::View;
 
-/// Longest wait for this node's own view to follow a change.
+/// Maximum time to wait for this node's view to reflect a change.
 const SHOWN_MAX: Duration = Duration::from_millis(500);
 
-/// The answer once the daemon takes no requests any more.
+/// The response once the daemon no longer accepts requests.
 pub const STOPPING: &str = "the daemon is stopping and takes no requests";
 
-/// Sends a request and waits for its answer.
+/// Sends a request to the node and waits for the reply.
 ///
 /// # Errors
-/// One sentence: the daemon is stopping, or its reason for a refusal.
+/// Returns an error if the daemon is stopping or refuses the request.
 pub async fn ask<T>(
     handle: &Handle,
     make: impl FnOnce(oneshot::Sender<Result<T, Problem>>) -> Request,
@@ -44,7 +44,7 @@ pub async fn ask<T>(
     answer.await.map_err(|_| STOPPING)?
 }
 
-/// Puts a command into the log, and waits for a majority that confirms it.
+/// Proposes a command to the Raft log and waits until a majority has committed it.
 pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Problem> {
     let wait_ms = propose_wait_ms(&handle.dynamic.borrow());
     let asked = ask(handle, |reply| Request::Propose { command, reply });
@@ -72,8 +72,9 @@ pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
     checked.err().unwrap_or_else(|| Reply::text(200, "PostgreSQL accepts the change"))
 }
 
-/// Each slot can be made, and no rules for pg_hba.conf shut Surus out. Where the change ends a pause: no second primary
-/// is demoted that no `?demote=` names.
+/// Checks that every slot can be created and that the pg_hba.conf rules do not lock Surus out. If
+/// the change ends a pause, also checks that every second primary that would be demoted is named in
+/// `?demote=`.
 fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Result<(), Answer> {
     let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
     let demote: Vec<&str> = demote.collect();
@@ -84,7 +85,8 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
     })
 }
 
-/// Warnings of settings without an effect, and of members that the rules for pg_hba.conf shut out.
+/// Returns warnings about settings that have no effect and about members that the pg_hba.conf rules
+/// lock out.
 fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
     let shut_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
     for warning in &shut_out {
@@ -93,7 +95,7 @@ fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<Strin
     config::warnings(before, after).into_iter().chain(shut_out).collect()
 }
 
-/// Merges the body into the dynamic configuration; replies with the result.
+/// Merges the body into the dynamic configuration and responds with the result.
 pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Reply {
     let demoted = parameters(body.request.query_string());
     let patch = match body.required().await {
@@ -119,7 +121,7 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
     }
     match propose(handle, Command::PatchConfig { patch }).await {
         Ok(Outcome::Done) => {
-            // An operator may pause, and reads no secret.
+            // The operator role may pause the cluster but may not read secrets.
             let is_admin = role == RestRole::Admin;
             let shown = if is_admin { merged.clone() } else { redacted(&merged) };
             Reply::json(200, &shown).warned(warnings(handle, Some(&current), &merged))
@@ -128,7 +130,8 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
     }
 }
 
-/// Replaces the dynamic configuration; with `If-Match`, only if it still has that version.
+/// Replaces the dynamic configuration. With `If-Match`, does so only if the configuration still has
+/// that version.
 pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     let expected = match body.if_match() {
         Ok(expected) => expected,
@@ -167,7 +170,8 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// The operator answers for it that the leader's PostgreSQL does not run: the end of the pause waits for it no longer.
+/// Records the operator's assertion that the leader's PostgreSQL is not running, so that resuming
+/// from a pause no longer waits for it.
 pub async fn leader_is_down(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.required().await {
         Ok(body) => body,
@@ -184,8 +188,8 @@ pub async fn leader_is_down(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// Orders the promotion of a standby cluster; the leader carries it out when its conditions are
-/// met.
+/// Requests the promotion of a standby cluster. The leader performs it once the request's
+/// conditions are met.
 pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.optional().await {
         Ok(body) => body,
@@ -202,8 +206,8 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// Reads the configuration file again. The reply lists the faults of the file or, below Patroni's
-/// text, changes that need a restart, a line each.
+/// Reloads the configuration file. The response lists the file's validation errors, or contains
+/// Patroni's text followed by one line for each change that needs a restart.
 pub async fn reload(handle: &Handle) -> Reply {
     match ask(handle, |reply| Request::Reload { reply }).await {
         Ok(pending) => {
@@ -245,7 +249,8 @@ pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// Stores or removes the schedule, and waits until this node's view shows that: a client may read it at once.
+/// Stores or removes the schedule, then waits until this node's view reflects that, because the
+/// client may read it immediately.
 async fn schedule_restart(handle: &Handle, schedule: Option<Value>) -> Result<bool, Problem> {
     let wanted = schedule.is_some();
     let changed = ask(handle, |reply| Request::ScheduleRestart { schedule, reply }).await?;
@@ -270,7 +275,7 @@ pub async fn delete_restart(handle: &Handle) -> Reply {
     }
 }
 
-/// Rebuilds this replica. A body that cannot be read changes nothing.
+/// Reinitializes this replica. Nothing is changed if the body is invalid.
 pub async fn reinitialize(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.optional().await {
         Ok(body) => body,

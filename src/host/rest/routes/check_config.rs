@@ -13,7 +13,7 @@ use surus_pure::config::Config;
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::guc::entries::{Effect, effect_of};
 
-/// The time limit for one member's answer.
+/// Timeout for one member's response.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
 
 /// A member that has PostgreSQL.
@@ -49,7 +49,8 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
             Err(problem) => failures.push(format!("{name}: {problem}")),
         }
     }
-    // Without any such member, the first one checks the stored values before it writes them.
+    // If there is no such member yet, the first one validates the stored values before it writes
+    // them.
     if failures.is_empty() || effect == Effect::OnlyRemoves {
         return Ok(());
     }
@@ -61,11 +62,11 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
     Err(Reply::error(503, text))
 }
 
-/// Returns the members that have PostgreSQL, beginning with the most recently heard.
+/// Returns the members that have PostgreSQL, the most recently reachable first.
 fn checkers(snapshot: &Snapshot) -> Vec<Checker> {
     let view = snapshot.view;
-    // Only a registered witness delegates. Otherwise a node could ask itself, or two nodes could
-    // ask each other, without end.
+    // Only a registered witness delegates. Otherwise a node could delegate to itself, or two nodes
+    // to each other, forever.
     if view.cluster.members.get(&view.own_id).is_some_and(|own| !own.witness) {
         return Vec::new();
     }

@@ -1,4 +1,5 @@
-//! `POST /failsafe`: a promise to a leader that does not reach this node by the Raft port (FS-27).
+//! Handles `POST /failsafe`: a promise to a leader that cannot reach this node on the Raft port
+//! (FS-27).
 use super::admin::ask;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
@@ -6,7 +7,8 @@ use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::patroni::failsafe;
 
-/// Promises to lead nowhere while the leader that asks goes on, or gives the reason for a refusal.
+/// Promises not to become leader while the requesting leader continues, or responds with the reason
+/// for refusing.
 pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.required().await {
         Ok(body) => body,

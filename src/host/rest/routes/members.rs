@@ -1,6 +1,10 @@
-//! `DELETE /members/NAME`: removes a member that is lost for good, or gives the reason for a
-//! refusal. `PATCH /members/NAME`: with or without a vote, or at another address. `POST /rekey`: another
-//! key for this node. `POST /arbiter`: another arbiter. `POST /upgrade`: the end of an upgrade.
+//! REST handlers for membership operations.
+//!
+//! - `DELETE /members/NAME` removes a member that is permanently lost.
+//! - `PATCH /members/NAME` changes a member's vote or address.
+//! - `POST /rekey` rotates this node's key.
+//! - `POST /arbiter` transfers the arbiter role.
+//! - `POST /upgrade` finalizes an upgrade.
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -19,12 +23,12 @@ use surus_pure::patroni::arbiter;
 use surus_pure::patroni::members::{self, Removal};
 use surus_pure::view::View;
 
-/// Limit for the arbiter to carry out an order: it checks every few hundred milliseconds, and
-/// another change may be under way.
+/// Timeout for the arbiter to carry out a request. It checks every few hundred milliseconds, and
+/// another change may be in progress.
 const CARRIED_OUT_MAX: Duration = Duration::from_secs(10);
 
-/// Removes the member, with `?even_if_alive` also one that answers; with `?dry_run` the reply only says whether it may
-/// be removed.
+/// Removes the member. `?even_if_alive` also allows removing a reachable member. With `?dry_run`,
+/// the response only states whether the member may be removed.
 pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
     let name = named(path);
     if name.is_empty() {
@@ -51,13 +55,14 @@ pub async fn remove(handle: &Handle, path: &str, query: &str) -> Reply {
     }
 }
 
-/// The member that the path names.
+/// Returns the member name in the path.
 fn named(path: &str) -> String {
     let name = path.trim_start_matches('/').strip_prefix("members").unwrap_or_default();
     percent_decode_str(name.trim_matches('/')).decode_utf8_lossy().into_owned()
 }
 
-/// Changes the member that the path names: its vote, or the address at which this node dials it.
+/// Changes the vote of the member named in the path, or the address at which this node connects to
+/// it.
 pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
     let (name, body) = match body.required().await {
         Ok(body) => (named(path), body),
@@ -74,7 +79,8 @@ pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
     }
 }
 
-/// Dials a member at another address. The cluster learns that from the member, which has it in its own file.
+/// Connects to a member at a new address. The rest of the cluster learns the address from the
+/// member, whose configuration file contains it.
 async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
     let judged = snapshot(handle, |snapshot| members::to_dial(snapshot, &name, address));
     let (id, addr) = match judged {
@@ -94,7 +100,7 @@ async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
     awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
-/// Gives a member a vote, or takes it.
+/// Grants or revokes a member's vote.
 async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
     let id = match snapshot(handle, |snapshot| members::to_vote(snapshot, &name, vote)) {
         Ok(id) => id,
@@ -118,7 +124,7 @@ async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
     awaited(handle, done).await.unwrap_or_else(|| Reply::text(202, format!("{name}: {late}")))
 }
 
-/// Hands the arbiter's part over to the voter that the body names; only the arbiter itself can.
+/// Transfers the arbiter role to the voter named in the body. Only the current arbiter can do this.
 pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.required().await {
         Ok(body) => body,
@@ -144,7 +150,7 @@ pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
     awaited(handle, done).await.unwrap_or_else(late)
 }
 
-/// Draws another key for this node, and waits until the log names it.
+/// Generates a new key for this node and waits until the Raft log records it.
 pub async fn rekey(handle: &Handle) -> Reply {
     let key = match ask(handle, |reply| Request::Rekey { reply }).await {
         Ok(key) => key,
@@ -160,7 +166,7 @@ pub async fn rekey(handle: &Handle) -> Reply {
     awaited(handle, is_named).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
-/// Makes an upgrade final, and waits until the log says so.
+/// Finalizes an upgrade and waits until the Raft log records that.
 pub async fn end_upgrade(handle: &Handle) -> Reply {
     if let Err(answer) = snapshot(handle, upgrade::may_end) {
         return answer.into();
@@ -173,14 +179,14 @@ pub async fn end_upgrade(handle: &Handle) -> Reply {
     awaited(handle, is_final).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
-/// Waits for the outcome of the order.
+/// Waits for the outcome of a removal.
 async fn carried_out(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
     let outcome = |view: &View| members::outcome(view, id, name, since).map(Reply::from);
     let late = "the removal is ordered and not carried out yet: `surus ctl members` shows it";
     awaited(handle, outcome).await.unwrap_or_else(|| Reply::text(202, late))
 }
 
-/// The answer as soon as a view has it; `None`: it took too long.
+/// Waits until the callback derives a response from a view. Returns `None` on timeout.
 async fn awaited(handle: &Handle, answer: impl Fn(&View) -> Option<Reply>) -> Option<Reply> {
     let deadline = Instant::now() + CARRIED_OUT_MAX;
     let mut views = handle.view.clone();

@@ -1,4 +1,4 @@
-//! GET, HEAD and OPTIONS: requests that change nothing.
+//! Handlers for GET, HEAD and OPTIONS, the requests that change nothing.
 use std::time::Duration;
 
 use actix_web::web::Query;
@@ -22,17 +22,17 @@ use surus_pure::patroni::health::{self, probe};
 use surus_pure::patroni::{cluster, events, keys, members, metrics, status};
 use surus_pure::{doctor, dump};
 
-/// Time that `/dump` waits for the node before it answers from the views published last.
+/// How long `/dump` waits for the node before it falls back to the most recently published views.
 const DUMP_WAIT: Duration = Duration::from_secs(3);
 
-/// Dumps that the node may owe at once (SEC-42).
+/// Limits the number of outstanding dump requests to the node (SEC-42).
 static DUMPS: Semaphore = Semaphore::const_new(4);
 
-/// Time that `/doctor` waits for what the node sees of its host, and looks that the node may owe at once.
+/// How long `/doctor` waits for the host facts, and the limit on outstanding requests for them.
 const HOST_WAIT: Duration = Duration::from_secs(3);
 static HOST_LOOKS: Semaphore = Semaphore::const_new(4);
 
-/// Time that `/snapshot` waits for a key, and keys that the node may owe at once.
+/// How long `/snapshot` waits for a key, and the limit on outstanding key requests.
 const KEY_WAIT: Duration = Duration::from_secs(1);
 static SNAPSHOT_KEYS: Semaphore = Semaphore::const_new(4);
 
@@ -40,7 +40,7 @@ pub(crate) fn parameters(query: &str) -> Vec<(String, String)> {
     Query::<Vec<(String, String)>>::from_query(query).map(Query::into_inner).unwrap_or_default()
 }
 
-/// Answers GET, by the first segment of the path.
+/// Handles a GET request according to the first segment of its path.
 pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Reply {
     match segment {
         "dcs" => key(handle, path),
@@ -73,7 +73,7 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
     }
 }
 
-/// True where the dynamic configuration holds what only an admin may read.
+/// Returns true if the dynamic configuration contains values that only an admin may read.
 pub fn has_secrets(handle: &Handle) -> bool {
     snapshot(handle, |snapshot| {
         let config = snapshot.view.cluster.config.as_ref();
@@ -81,8 +81,8 @@ pub fn has_secrets(handle: &Handle) -> bool {
     })
 }
 
-/// Answers `GET /config` and `GET /dcs/config`; only an admin (`trusted`) sees the secrets in commands and
-/// connection strings. A `Warning` header names each key without an effect.
+/// Handles `GET /config` and `GET /dcs/config`. Only an admin (`trusted`) sees the secrets in
+/// commands and connection strings. A `Warning` header names each key that has no effect.
 pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| {
         let cluster = &snapshot.view.cluster;
@@ -98,12 +98,13 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
     })
 }
 
-/// Answers `GET /events`.
+/// Handles `GET /events`.
 pub fn events(handle: &Handle) -> Reply {
     Reply::json(200, &snapshot(handle, events::body))
 }
 
-/// Answers `GET /snapshot`: the cluster's state, its secrets included, as `surus snapshot` keeps it.
+/// Handles `GET /snapshot`: the cluster state, including its secrets, in the format that `surus
+/// snapshot` saves.
 pub async fn saved(handle: &Handle) -> Reply {
     let drawn = made_by_node(handle, &SNAPSHOT_KEYS, |reply| Request::DrawSnapshotKey { reply });
     let key = timeout(KEY_WAIT, drawn).await.ok().flatten();
@@ -117,7 +118,8 @@ pub async fn saved(handle: &Handle) -> Reply {
     }
 }
 
-/// Answers `GET /dump`; only a `trusted` reader sees what programs printed, and who changed something.
+/// Handles `GET /dump`. Only a `trusted` client sees the output of external commands and the audit
+/// events.
 pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
     let mut value = dumped(handle).await;
     if !trusted {
@@ -129,8 +131,9 @@ pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
     Reply::json(200, &value)
 }
 
-/// Answers `GET /doctor`; only an admin (`trusted`) is told of weak passwords. `wall`, the `balancers` that ask this
-/// member whether it leads and `untried_methods` are for `surus ctl`, which compares the members.
+/// Handles `GET /doctor`. Weak passwords are reported only to an admin (`trusted`). The fields
+/// `wall`, `balancers` (the clients that check whether this member is the leader) and
+/// `untried_methods` are for `surus ctl`, which compares the members.
 pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
     let seen = made_by_node(handle, &HOST_LOOKS, |reply| Request::HostFacts { reply });
     let seen = timeout(HOST_WAIT, seen).await.ok().flatten();
@@ -149,8 +152,8 @@ fn key(handle: &Handle, path: &str) -> Reply {
     }
 }
 
-/// State of this node's replica build: progress, and the machine that runs it with its last
-/// attempts.
+/// Returns the state of this node's replica build: its progress, and its state machine with the
+/// last attempts.
 fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
@@ -161,7 +164,8 @@ fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     )
 }
 
-/// The dump that the node makes, or one of the published views where it does not answer in time.
+/// Returns the node's dump, or a dump built from the published views if the node does not respond
+/// in time.
 async fn dumped(handle: &Handle) -> Value {
     let made = made_by_node(handle, &DUMPS, |reply| Request::Dump { reply });
     match timeout(DUMP_WAIT, made).await {
@@ -183,8 +187,9 @@ async fn dumped(handle: &Handle) -> Value {
     }
 }
 
-/// `None` where the node owes as many answers of this kind as it may: requests for a change use the
-/// same queue. A request counts until the node has answered, however long its reader waits.
+/// Sends a request to the node and returns the reply. Returns `None` if too many requests of this
+/// kind are outstanding, because change requests share the same queue. A request stays outstanding
+/// until the node replies, even if its client has given up.
 async fn made_by_node<T: Send + 'static>(
     handle: &Handle,
     slots: &'static Semaphore,

@@ -1,4 +1,5 @@
-//! Switchover and failover: check the request, put it into the log, wait for its outcome.
+//! Handles switchover and failover requests: validates the request, proposes it to the Raft log and
+//! waits for its outcome.
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -16,11 +17,11 @@ use surus_pure::patroni::Answer;
 use surus_pure::patroni::admin::switchover::{self, Accepted, Action};
 use surus_pure::problem::Problem;
 
-/// Time after which a request that no view shows counts as done: views may follow the log a moment
-/// later.
+/// Time after which a request that has not appeared in any view is treated as finished. Views can
+/// lag slightly behind the Raft log.
 const SEEN_AFTER: Duration = Duration::from_secs(2);
 
-/// Time in which a view shows what another node has put into the log, or tells of itself.
+/// Time within which a view reflects another node's log entries and reported facts.
 const KNOWN_AFTER: Duration = Duration::from_millis(500);
 
 pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
@@ -47,8 +48,9 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
     watch(handle, &accepted, leader.as_deref()).await
 }
 
-/// Checks the request. One that the state of the cluster forbids is looked at for a moment longer: a schedule in its
-/// way may have been deleted at another node just now, or its candidate may have come back.
+/// Validates the request. If the cluster state forbids it, validation is retried briefly, because a
+/// conflicting schedule may just have been deleted on another node, or the candidate may just have
+/// come back.
 async fn judged(
     handle: &Handle,
     action: Action,
@@ -77,7 +79,7 @@ fn done(answer: Result<Outcome, Problem>) -> Result<(), Problem> {
     }
 }
 
-/// Waits for the leader to change or the request to vanish; wakes with every new view.
+/// Waits until the leader changes or the request disappears, checking each new view.
 async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Reply {
     let patience_s = switchover::patience_s(handle.dynamic.borrow().loop_wait_ms);
     let begun = Instant::now();
@@ -101,7 +103,7 @@ async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Re
     }
 }
 
-/// Cancels a scheduled switchover; one that has begun cannot be cancelled.
+/// Cancels a scheduled switchover. A switchover that has started cannot be canceled.
 pub async fn delete(handle: &Handle) -> Reply {
     let request = snapshot(handle, |snapshot| snapshot.view.cluster.failover.clone());
     let Some(request) = request.filter(|request| request.scheduled_at.is_some()) else {
@@ -125,7 +127,8 @@ mod tests {
     use surus_pure::cluster::state::{Lease, Member, Purpose};
     use surus_pure::view::View;
 
-    /// A client that was told of a change of leader by one node asks the next one, which has not heard of it yet.
+    /// A client that learned of a leader change from one node may contact another node that does
+    /// not know about it yet.
     #[tokio::test]
     async fn a_refusal_by_an_old_view_is_looked_at_again() {
         let text = "scope: s\nname: a\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";
@@ -133,7 +136,7 @@ mod tests {
         views.send_modify(|view: &mut Arc<View>| Arc::make_mut(view).raft.quorum_at = clock::now());
         let handle = Handle { view, ..Handle::made_up(text) };
         let leads = async {
-            tokio::task::yield_now().await; // it has seen the old view
+            tokio::task::yield_now().await; // validation has now seen the stale view
             views.send_modify(|view| {
                 let cluster = &mut Arc::make_mut(view).cluster;
                 cluster.members.insert(1, Member { name: "a".into(), ..Member::default() });

@@ -1,4 +1,4 @@
-//! `POST /tokens` and `DELETE /tokens/ID`: join tokens are made and taken back.
+//! Handles `POST /tokens` and `DELETE /tokens/ID`, which issue and revoke join tokens.
 use super::admin::propose;
 use crate::os::clock;
 use crate::rest::body::Body;
@@ -8,7 +8,7 @@ use crate::rest::snapshot;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::patroni::auth::tokens;
 
-/// Puts a token into the log; the reply names the members, for the part of the token that is printed.
+/// Adds a token to the Raft log. The response lists the members to include in the printed token.
 pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
     let request = match body.required().await {
         Ok(request) => request,
@@ -24,7 +24,7 @@ pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
     done(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
 }
 
-/// Takes back the token that the path names.
+/// Revokes the token named in the path.
 pub async fn revoke(handle: &Handle, path: &str) -> Reply {
     let id = path.trim_matches('/').rsplit('/').next().unwrap_or_default();
     match snapshot(handle, |snapshot| tokens::named(&snapshot.view.cluster, id)) {

@@ -1,19 +1,20 @@
-//! Limits on connections of the REST interface, in all and by address (SEC-41): one address must
-//! leave slots for balancers, members and this host.
+//! Limits the number of REST connections, in total and per address (SEC-41). A single address must
+//! leave slots free for load balancers, members and this host.
 use std::collections::BTreeMap;
 use std::iter;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Limit of connections, if there are descriptors for so many.
+/// Maximum number of connections, provided that enough file descriptors are available.
 pub const CONNECTIONS_MAX: usize = 512;
-/// Limit for one address.
+/// Maximum number of connections per address.
 const PER_ADDRESS_MAX: usize = 32;
-/// Limit for one network of IPv6.
+/// Maximum number of connections per IPv6 network.
 const PER_NETWORK_MAX: usize = 256;
-/// Limit for one address of the allowlist, of a member or of this host.
+/// Maximum number of connections per preferred address: one that is on the allowlist, belongs to a
+/// member, or is loopback.
 const PER_FAVOURED_MAX: usize = 128;
-/// Slots that only those can take.
+/// Number of slots reserved for preferred addresses.
 const KEPT: usize = 8;
 
 #[derive(Default)]
@@ -22,8 +23,8 @@ struct Taken {
     by_address: BTreeMap<IpAddr, usize>,
 }
 
-/// The network of an IPv6 address, within which a host takes as many addresses as it likes: its first half, and the
-/// last address there, which no host has. `None`: it is one of IPv4.
+/// Returns the /64 network of an IPv6 address, within which a host can use any number of addresses.
+/// The network is represented by its last address, which no host has. Returns `None` for IPv4.
 pub fn network_of(address: IpAddr) -> Option<IpAddr> {
     match address {
         IpAddr::V4(_) => None,
@@ -38,7 +39,7 @@ pub struct Places {
     taken: Arc<Mutex<Taken>>,
 }
 
-/// The slot of one connection; free again when dropped.
+/// The slot of one connection. Dropping it frees the slot.
 pub struct Place {
     address: IpAddr,
     places: Places,
@@ -49,7 +50,8 @@ impl Places {
         Places { max, taken: Arc::default() }
     }
 
-    /// Takes a slot for a connection from this address; `None`: no slot is free for it.
+    /// Takes a slot for a connection from this address. Returns `None` if no slot is available to
+    /// it.
     pub fn take(&self, address: IpAddr, favoured: bool) -> Option<Place> {
         let address = address.to_canonical();
         let mut taken = self.lock();

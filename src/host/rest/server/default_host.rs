@@ -49,7 +49,7 @@ impl Requests {
             let start = self.available();
             let mut decoded = self.codec.decode(&mut self.undecoded);
             // The codec consumes a complete head before it checks the headers. If the head has
-            // another fault, the second attempt fails too, and the server answers 400.
+            // another error, the second attempt fails too, and the server responds with 400.
             if matches!(decoded, Err(ParseError::Header)) && self.available() > start {
                 self.insert_header(start);
                 decoded = self.codec.decode(&mut self.undecoded);
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// `^` marks the places where the header is expected.
+    /// `^` marks the positions where the header is expected.
     #[actix::test]
     async fn header_is_added_to_heads_only_however_input_is_split() {
         let expected = "GET /a HTTP/1.1\r\n^\r\n\

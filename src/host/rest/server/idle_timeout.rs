@@ -1,20 +1,22 @@
-//! The end of connections on which nothing is asked any more (SEC-41).
+//! Closes idle REST connections (SEC-41).
 //!
-//! The HTTP library limits the time for a request head and the pause between two requests. This
-//! limit covers all other cases, such as a client that never reads its response.
+//! The HTTP library limits the time for a request head and the interval between two requests. This
+//! timeout covers all other cases, such as a client that never reads its response.
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// Time from the end of a request for its client to take the answer, and to send the whole head of the next one.
+/// Time from the end of a request within which the client must read the response and send the
+/// complete head of its next request.
 pub const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The requests of one connection.
+/// Request activity on one connection.
 struct Requests {
     under_way: Cell<u32>,
-    /// The end of the last one; before the first the begin of the connection.
+    /// When the last request finished, or when the connection was opened if there was no request
+    /// yet.
     ended_at: Cell<Instant>,
 }
 
@@ -22,7 +24,7 @@ tokio::task_local! {
     static REQUESTS: Rc<Requests>;
 }
 
-/// A request on the connection that is served at the moment; it ends when this is dropped.
+/// Marks a request as in progress on the current connection until this value is dropped.
 pub struct UnderWay(Option<Rc<Requests>>);
 
 impl UnderWay {
@@ -44,7 +46,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// Serves a connection until it ends, or until nothing was asked on it for `limit` (`None`).
+/// Serves a connection until it closes. Returns `None` if it was idle for `limit`.
 pub async fn while_used<T>(limit: Duration, connection: impl Future<Output = T>) -> Option<T> {
     let now = Instant::now();
     let requests = Rc::new(Requests { under_way: Cell::new(0), ended_at: Cell::new(now) });
@@ -78,7 +80,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_millis(5);
 
-    /// A restart of PostgreSQL is answered after minutes.
+    /// The response to a PostgreSQL restart can take minutes.
     /// Spec: SEC-41.
     #[tokio::test]
     async fn a_connection_lasts_as_long_as_something_is_asked() {

@@ -1,4 +1,4 @@
-//! The REST interface and its present address, which a reload may change.
+//! The REST API server and its current address, which a reload may change.
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
@@ -14,10 +14,10 @@ use crate::rest::{current, serve_at};
 use surus_pure::config::{Config, HostPort};
 use surus_pure::problem::Problem;
 
-/// Time for the reply to the request that caused the move.
+/// Time allowed for responding to the request that changed the address.
 const ANSWER_MAX: Duration = Duration::from_millis(200);
 
-/// A listening interface.
+/// A running REST API server.
 pub struct Interface {
     handle: Handle,
     tls: Arc<Tls>,
@@ -25,10 +25,11 @@ pub struct Interface {
 }
 
 impl Interface {
-    /// Listens on `listen` and answers.
+    /// Starts serving on `listen`.
     ///
     /// # Errors
-    /// The address cannot be opened, or a file of TLS cannot be used; the sentence names it.
+    /// Returns an error that names the address that cannot be bound or the TLS file that cannot be
+    /// used.
     pub fn open(handle: Handle, listen: &HostPort) -> io::Result<Rc<Interface>> {
         let tls = Tls::of(&current(&handle)).map_err(io::Error::other)?;
         let server = serve_at(handle.clone(), listen, tls.clone())?;
@@ -37,34 +38,38 @@ impl Interface {
         Ok(Rc::new(Interface { handle, tls, now }))
     }
 
-    /// Encrypts connections by this configuration from now on; those that are there go on.
+    /// Applies this TLS configuration to new connections. Open connections are not affected.
     ///
     /// # Errors
-    /// A file cannot be used: new connections are as those of before.
+    /// Returns an error if a file is unusable. The previous configuration then stays in effect.
     pub fn encrypt(&self, config: &Config) -> Result<(), Problem> {
         self.tls.replace(config)
     }
 
-    /// The fingerprint of the certificate that the node has made for itself; `None`: another one is shown, or none.
+    /// Returns the fingerprint of the node's self-signed certificate, or `None` if it presents
+    /// another certificate or none.
     pub fn own_fingerprint(&self) -> Option<String> {
         self.tls.own_fingerprint()
     }
 
-    /// The last second, counted from 1970, at which the certificate counts that is shown; `None`: none is.
+    /// Returns the last second (Unix time) at which the presented certificate is valid, or `None`
+    /// if there is no certificate.
     pub fn certificate_ends_at(&self) -> Option<i64> {
         self.tls.ends_at()
     }
 
-    /// Takes over a certificate that was replaced, as the next connection does, however long the disk takes.
+    /// Reloads a certificate whose files were replaced, as the next connection would. Runs on a
+    /// blocking thread, because the disk may be slow.
     pub async fn renew_certificate(&self) {
         let tls = self.tls.clone();
         blocking(move || tls.renew()).await.ok();
     }
 
-    /// Listens on `listen` from now on; requests under way are answered at the old address.
+    /// Moves the server to `listen`. Requests in progress are completed at the old address.
     ///
     /// # Errors
-    /// The address cannot be opened: the interface stays where it is.
+    /// Returns an error if the address cannot be bound. The server then stays at its current
+    /// address.
     pub fn move_to(self: &Rc<Self>, listen: &HostPort) -> Result<(), Problem> {
         let here = self.now.borrow().0.clone();
         match serve_at(self.handle.clone(), listen, self.tls.clone()) {
@@ -73,7 +78,7 @@ impl Interface {
                 actix::spawn(async move { old.stop(true).await });
                 Ok(())
             }
-            // The port may be taken by our own listener.
+            // The port may be in use by this server's current listener.
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && here.port == listen.port => {
                 actix::spawn(self.clone().widen(here, listen.clone()));
                 Ok(())
@@ -82,8 +87,8 @@ impl Interface {
         }
     }
 
-    /// Moves to another address with the same port: the old listener is closed first, and opened
-    /// again if the new one fails.
+    /// Moves to another address with the same port. The old listener is closed first, and reopened
+    /// if the new one fails.
     async fn widen(self: Rc<Self>, from: HostPort, to: HostPort) {
         tokio::time::sleep(ANSWER_MAX).await;
         let old = self.now.borrow().1.clone();
@@ -105,7 +110,7 @@ impl Interface {
         self.now.replace(fresh).1
     }
 
-    /// Stops listening.
+    /// Stops the server.
     pub async fn close(&self) {
         let handle = self.now.borrow().1.clone();
         handle.stop(false).await;
@@ -125,7 +130,8 @@ mod tests {
         Handle::made_up(text)
     }
 
-    /// It was moved so that some hosts reach it no more.
+    /// The address may have been changed precisely so that some hosts can no longer reach the
+    /// server.
     #[actix::test]
     async fn an_interface_that_has_moved_leaves_its_old_address() {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
@@ -146,7 +152,7 @@ mod tests {
         interface.close().await;
     }
 
-    /// A slip in the file would else leave a node that no operator reaches.
+    /// Otherwise a typo in the configuration would make the node unreachable for operators.
     #[actix::test]
     async fn an_interface_that_cannot_move_is_back_where_it_was() {
         let in_the_way = TcpListener::bind("127.0.0.2:0").expect("a free port");
@@ -158,7 +164,8 @@ mod tests {
         interface.close().await;
     }
 
-    /// By it operators on this host need no password, also after a reload with a slip in the port.
+    /// Local operators must still be able to connect without a password after a reload with a wrong
+    /// port.
     /// Spec: SEC-24.
     #[actix::test]
     async fn a_move_that_fails_leaves_the_socket_of_this_host() {

@@ -1,5 +1,5 @@
-//! Connections of the REST interface. Each takes its slot before anything is read from it, so that the
-//! limits hold during a TLS handshake, too (SEC-41).
+//! Accepts connections for the REST API. Each connection takes a slot before anything is read from
+//! it, so the limits also apply during the TLS handshake (SEC-41).
 use std::io;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
@@ -33,21 +33,21 @@ use crate::rest::health_check_clients::Balancers;
 use crate::rest::{current, dispatch};
 use crate::tls::libpq::fingerprint;
 
-/// Limit for a client to end its side of a connection that is over.
+/// Timeout for a client to close its side of a finished connection.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Mark of an encrypted connection.
+/// Marks an encrypted connection.
 pub struct Encrypted;
 
-/// Mark of a connection whose client showed a certificate that counts.
+/// Marks a connection whose client presented a valid certificate.
 pub struct Certified {
-    /// Its subject, as in `CN=operator`.
+    /// The certificate's subject, such as `CN=operator`.
     pub subject: String,
-    /// Its fingerprint, as [`fingerprint`] gives it.
+    /// The certificate's fingerprint, as returned by [`fingerprint`].
     pub fingerprint: String,
 }
 
-/// What all connections share.
+/// State shared by all connections.
 #[derive(Clone)]
 struct Door {
     places: Places,
@@ -58,11 +58,11 @@ struct Door {
     handle: Handle,
 }
 
-/// Serves on these listeners as `tls` says, and on the socket of this host in plain text. The server runs when the
-/// result is awaited or spawned.
+/// Serves on these TCP listeners as configured by `tls`, and on the local Unix socket in plain
+/// text. The server runs when the result is awaited or spawned.
 ///
 /// # Errors
-/// A listener cannot be used.
+/// Returns an error if a listener cannot be used.
 pub fn serve(
     (listeners, local): (Vec<TcpListener>, Option<UnixListener>),
     tls: Arc<Tls>,
@@ -111,7 +111,7 @@ pub fn serve(
     Ok(server.run())
 }
 
-/// Wraps a service so that a panic ends only the connection on which it occurs.
+/// Wraps a service so that a panic closes only the connection on which it occurs.
 fn contained<S, F>(service: F) -> impl ServiceFactory<S, Config = (), InitError = F::InitError>
 where
     F: ServiceFactory<S, Config = ()>,
@@ -165,7 +165,8 @@ impl Door {
         map_config(app, |()| AppConfig::default())
     }
 
-    /// The same service for as many connections as there are slots; others are closed at once.
+    /// Wraps a service so that it serves only connections that get a slot. The rest are closed
+    /// immediately.
     fn counted<F>(
         &self,
         http: F,
@@ -206,7 +207,7 @@ mod tests {
     use crate::rest::auth::lockout::DELAY;
     use crate::tls::libpq::{SslMode, client};
 
-    /// That of a node with a password, which other hosts may send by TLS alone.
+    /// Returns the state of a node that has a password, which remote hosts may send only over TLS.
     fn door(data_dir: &Path) -> Door {
         let text = format!(
             "scope: s\nname: n\nraft: {{data_dir: {}, self_addr: '127.0.0.1:1'}}\nrestapi:\n  \
@@ -230,7 +231,7 @@ mod tests {
         panic!("all of them were answered");
     }
 
-    /// A switchover may take a minute, and its client would not hear of the end.
+    /// A switchover may take a minute, and its client must still receive the result.
     /// Spec: SEC-41.
     #[actix::test]
     async fn a_request_that_takes_long_keeps_its_connection() {
@@ -242,7 +243,7 @@ mod tests {
         assert_eq!(answer.expect("an answer").status().as_u16(), 401);
     }
 
-    /// They had to log in to this host.
+    /// Otherwise remote operators would have to log in to this host.
     /// Spec: SEC-22.
     #[actix::test]
     async fn operators_elsewhere_change_something_by_tls() {

@@ -1,10 +1,12 @@
-//! The certificate that a node makes for its REST interface, where `restapi.certfile` names none (SEC-21).
+//! The self-signed certificate that a node generates for its REST API if `restapi.certfile` is not
+//! set (SEC-21).
 //!
-//! It signs itself, so a client trusts it by its file. Each new one has to be brought to those clients: hence it counts
-//! for ten years, and is replaced before that only where the node has got another address.
+//! Clients trust the certificate through a copy of its file, so every new certificate must be
+//! distributed to them. It is therefore valid for ten years, and is replaced early only if the
+//! node's addresses change.
 //!
-//! Absent on purpose: an authority of the cluster. Its key could speak for every node, and would have to be kept safe
-//! on all of them.
+//! There is deliberately no cluster-wide certificate authority. Its key could impersonate every
+//! node and would have to be protected on all of them.
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -40,28 +42,29 @@ use crate::tls::libpq::{fingerprint, in_time};
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The file in `raft.data_dir` with the certificate and its key.
+/// Name of the file in `raft.data_dir` that contains the certificate and its key.
 const NAME: &str = "rest.pem";
 const DAY_S: u64 = 24 * 3600;
 const LIFE_S: u64 = 3650 * DAY_S;
-/// The next one takes its place this long before its end.
+/// How long before its expiry the certificate is renewed, in seconds.
 const RENEWAL_S: u64 = 365 * DAY_S;
 
-/// The certificate in force, which is replaced when its time has come.
+/// The current self-signed certificate, which is renewed when it nears expiry.
 #[derive(Debug)]
 pub struct OwnCertificate {
     path: PathBuf,
     names: Vec<ServerName<'static>>,
     held: Mutex<Arc<CertifiedKey>>,
-    /// Taken while another one is made.
+    /// Held while a new certificate is generated.
     renewal: Mutex<()>,
 }
 
 impl OwnCertificate {
-    /// The certificate that lies in `raft.data_dir`, or a new one; `None`: there is no such directory.
+    /// Loads the certificate from `raft.data_dir`, or generates a new one. Returns `None` if the
+    /// directory does not exist.
     ///
     /// # Errors
-    /// None can be made, or the one that may lie there cannot be read.
+    /// Returns an error if a certificate cannot be generated or an existing file cannot be read.
     pub fn of(config: &Config) -> Result<Option<OwnCertificate>, Problem> {
         let dir = &config.raft.data_dir;
         if !dir.try_exists().context(format_args!("raft.data_dir: {}", dir.display()))? {
@@ -72,7 +75,7 @@ impl OwnCertificate {
         Ok(Some(OwnCertificate { path, names, held, renewal: Mutex::default() }))
     }
 
-    /// The fingerprint by which the other members know this interface.
+    /// Returns the fingerprint by which the other members identify this node's REST API.
     pub fn fingerprint(&self) -> Option<String> {
         self.held().cert.first().map(fingerprint)
     }
@@ -82,7 +85,8 @@ impl OwnCertificate {
         if lasts(&held, now_s) {
             return held;
         }
-        // Of two at once the file would keep the one, and the clients be shown the other.
+        // Serialize renewals. Otherwise the file could contain one certificate while clients are
+        // presented another.
         let _turn = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
         match kept_or_new(&self.path, &self.names, now_s) {
             Ok(fresh) => {
@@ -96,7 +100,8 @@ impl OwnCertificate {
         }
     }
 
-    /// The lock is not kept while a disk is waited for: the node reads the fingerprint with each of its facts.
+    /// Returns the cached certificate. This lock is never held during disk I/O, because the node
+    /// reads the fingerprint whenever it collects its facts.
     pub(crate) fn held(&self) -> Arc<CertifiedKey> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -108,19 +113,19 @@ impl ResolvesServerCert for OwnCertificate {
     }
 }
 
-/// The names and addresses that the configuration has for this node, and those that every host has.
+/// Returns this node's configured host names and addresses, plus the loopback names.
 fn names(config: &Config) -> Vec<ServerName<'static>> {
     let restapi = &config.restapi;
     let given = [restapi.connect_address.host.clone(), restapi.listen.host.clone()];
     let here = ["localhost", "127.0.0.1", "::1"].map(String::from);
     let is_any = |name: &String| name.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
     let all: BTreeSet<String> = given.into_iter().chain(here).filter(|it| !is_any(it)).collect();
-    // In a certificate no name ends with a dot.
+    // Names in a certificate have no trailing dot.
     let all = all.iter().map(|name| name.trim_end_matches('.').to_owned());
     all.filter_map(|name| ServerName::try_from(name).ok()).collect()
 }
 
-/// Does it count now, and for as long as it should?
+/// Returns true if the certificate is valid now and not yet due for renewal.
 fn lasts(held: &CertifiedKey, now_s: u64) -> bool {
     let at = |s: u64| UnixTime::since_unix_epoch(Duration::from_secs(s));
     let counts = |s| held.cert.first().is_some_and(|own| in_time(own, at(s)).is_ok());
@@ -142,8 +147,8 @@ fn kept_or_new(
     kept.map_or_else(|| draw(path, names, now_s), Ok).map(Arc::new)
 }
 
-/// The pair in the file; `None`: there is none that this account wrote. One that cannot be read may be what clients
-/// trust, and is not replaced.
+/// Reads the certificate and key from the file. Returns `None` if this OS user has not written one.
+/// An unreadable file is an error and is not replaced, because clients may trust its certificate.
 fn kept(path: &Path) -> Result<Option<CertifiedKey>, Problem> {
     let text = private_file::read(path).map_err(|error| {
         let file = path.display();
@@ -158,12 +163,14 @@ fn pair(text: &[u8]) -> Option<CertifiedKey> {
     CertifiedKey::from_der(vec![certificate], key, &default_provider()).ok()
 }
 
-/// Makes a pair and writes it. One that cannot be written counts until the next start.
+/// Generates a certificate and key and writes them to the file. If the write fails, they are used
+/// until the next start.
 fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<CertifiedKey, Problem> {
     const WHAT: &str = "a certificate for the REST interface cannot be made";
     let drawn = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
     let key = PrivatePkcs8KeyDer::from(drawn.context(WHAT)?.as_ref().to_vec());
-    // Beside them the host's own. It is another one in each new container, and no reason for a new certificate.
+    // Also include the machine's host name. It differs in every new container, so a change does not
+    // trigger a new certificate.
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
     let names: Vec<_> = names.iter().cloned().chain(own).collect();
@@ -180,7 +187,7 @@ fn draw(path: &Path, names: &[ServerName<'static>], now_s: u64) -> Result<Certif
     CertifiedKey::from_der(chain, key.into(), &default_provider()).context(WHAT)
 }
 
-/// A certificate in DER that this key signs for itself.
+/// Returns a DER certificate that is self-signed with this key.
 fn certificate(
     key: &PrivatePkcs8KeyDer<'_>,
     names: &[ServerName<'_>],
@@ -202,7 +209,7 @@ fn certificate(
 
 fn unsigned(public: &[u8], names: &[ServerName<'_>], now_s: u64) -> der::Result<TbsCertificate> {
     let number = random_id();
-    // OpenSSL looks a certificate up by its subject: that of each has to be another.
+    // OpenSSL looks certificates up by subject, so each subject must be unique.
     let subject: Name = format!("CN=surus-{number:x}").parse()?;
     let names = SubjectAltName(names.iter().filter_map(general).collect());
     Ok(TbsCertificate {
@@ -233,7 +240,8 @@ fn general(name: &ServerName<'_>) -> Option<GeneralName> {
     }
 }
 
-/// Up to 2049 in the one form, from 2050 on in the other (RFC 5280, section 4.1.2.5).
+/// Encodes a time as UTCTime through 2049 and as GeneralizedTime from 2050 (RFC 5280, section
+/// 4.1.2.5).
 fn time(at_s: u64) -> der::Result<Time> {
     let at = Duration::from_secs(at_s);
     match UtcTime::from_unix_duration(at) {

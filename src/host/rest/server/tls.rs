@@ -1,7 +1,8 @@
-//! The REST interface's side of TLS: its certificate, and the check of a client's.
+//! TLS for the REST API: the server certificate and the verification of client certificates.
 //!
-//! With `restapi.certfile` it speaks TLS only, as Patroni. Without, TLS by a certificate of its own stands beside plain
-//! HTTP on the same port: the first byte tells which of the two a client speaks.
+//! With `restapi.certfile`, only TLS is accepted, as in Patroni. Without it, the same port accepts
+//! both plain HTTP and TLS with a self-signed certificate, distinguished by the first byte that the
+//! client sends.
 mod clients;
 
 use std::io;
@@ -29,39 +30,43 @@ use crate::tls::libpq::{certificates, ends_at};
 use surus_pure::config::{Config, ServerTls, VerifyClient};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Limit for a client's part in a handshake.
+/// Timeout for the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
 
-/// Name of the protocol in a handshake.
+/// ALPN name of the protocol.
 const HTTP: &[u8] = b"http/1.1";
-/// First byte of every TLS connection; no request of HTTP begins with it.
+/// First byte of every TLS connection. No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// A connection in plain text, or an encrypted one.
+/// A plain or encrypted connection.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// The protocols that new connections may begin with. A reload changes them; connections that are
-/// there stay as they are.
+/// The protocols accepted for new connections. A reload changes them without affecting open
+/// connections.
 pub struct Tls(RwLock<Beginning>);
 
 #[derive(Clone)]
 struct Beginning {
-    /// `None`: no TLS is offered.
+    /// The TLS acceptor, or `None` if TLS is not offered.
     acceptor: Option<TlsAcceptor>,
-    /// Plain HTTP is served, too.
+    /// Whether plain HTTP is also served.
     plain: bool,
-    /// The certificate that the node has made for itself; `None`: none is shown, or that of `restapi.certfile`.
+    /// The node's self-signed certificate. `None` if there is no certificate or `restapi.certfile`
+    /// is used.
     own: Option<Arc<OwnCertificate>>,
-    /// That of `restapi.certfile`; `None`: there is none.
+    /// The certificate from `restapi.certfile`, if that is set.
     named: Option<Arc<Certificate>>,
 }
 
 impl Tls {
+    /// Loads the TLS configuration.
+    ///
     /// # Errors
-    /// A file that is missing, unreadable or not what its key promises.
+    /// Returns an error if a file is missing, is unreadable or does not contain what its setting
+    /// requires.
     pub fn of(config: &Config) -> Result<Arc<Tls>, Problem> {
         let first = match Beginning::of(config) {
-            // No key asks for it, so a node that cannot offer it runs all the same.
+            // TLS was not configured, so the node runs even if it cannot offer TLS.
             Err(problem) if config.restapi.tls.is_none() => {
                 tracing::warn!(%problem, "the REST interface speaks plain HTTP only");
                 Beginning { acceptor: None, plain: true, own: None, named: None }
@@ -71,31 +76,33 @@ impl Tls {
         Ok(Arc::new(Tls(RwLock::new(first))))
     }
 
-    /// Goes by this configuration from now on, and by what its files hold now.
+    /// Applies this configuration and the current contents of its files to new connections.
     ///
     /// # Errors
-    /// As [`Tls::of`], and where the node's own certificate cannot be had: then nothing has changed.
+    /// Like [`Tls::of`], and also fails if the self-signed certificate is unavailable. Nothing is
+    /// changed on error.
     pub fn replace(&self, config: &Config) -> Result<(), Problem> {
         let fresh = Beginning::of(config)?;
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = fresh;
         Ok(())
     }
 
-    /// The fingerprint of the certificate that the node has made for itself, where it shows that one.
+    /// Returns the fingerprint of the node's self-signed certificate, if that is the one in use.
     pub fn own_fingerprint(&self) -> Option<String> {
         let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner);
         beginning.own.as_ref()?.fingerprint()
     }
 
-    /// The last second, counted from 1970, at which the certificate counts that is shown; `None`: none is. Never waits
-    /// for a disk.
+    /// Returns the last second (Unix time) at which the presented certificate is valid, or `None`
+    /// if there is no certificate. Never waits for disk I/O.
     pub fn ends_at(&self) -> Option<i64> {
         let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let named = beginning.named.as_ref().and_then(|named| named.ends_at());
         named.or_else(|| first_end(&beginning.own.as_ref()?.held()))
     }
 
-    /// Reads files of `restapi` that have changed, as the next connection does. Blocks.
+    /// Reloads the certificate files of `restapi` if they have changed, as the next connection
+    /// would. This call blocks.
     pub fn renew(&self) {
         let named = self.0.read().unwrap_or_else(PoisonError::into_inner).named.clone();
         if let Some(named) = named {
@@ -103,7 +110,7 @@ impl Tls {
         }
     }
 
-    /// Makes a new connection ready for HTTP.
+    /// Prepares a new connection for HTTP, performing the TLS handshake if needed.
     pub async fn open(&self, stream: TcpStream) -> io::Result<Stream> {
         let beginning = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
         timeout(HANDSHAKE_MAX, beginning.open(stream)).await?
@@ -136,7 +143,7 @@ impl Beginning {
     }
 }
 
-/// TLS by the node's own certificate; it asks for none of the client.
+/// Builds the TLS configuration for the self-signed certificate. It requests no client certificate.
 fn server_with(own: Arc<OwnCertificate>) -> Result<ServerConfig, Problem> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider);
@@ -146,7 +153,7 @@ fn server_with(own: Arc<OwnCertificate>) -> Result<ServerConfig, Problem> {
     Ok(server)
 }
 
-/// TLS by the certificate of `restapi.certfile`, and that certificate.
+/// Builds the TLS configuration for `restapi.certfile`, and also returns that certificate.
 fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Problem> {
     let mut provider = rustls::crypto::ring::default_provider();
     if let Some(ciphers) = &config.ciphers {
@@ -172,15 +179,16 @@ fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Proble
     Ok((server, own))
 }
 
-/// The interface's certificate. What was replaced counts from the next connection on at which certificate
-/// and key belong together; until then those of before go on.
+/// The configured server certificate. Replaced files take effect with the first connection at which
+/// the certificate and key match. Until then, the previous pair stays in use.
 #[derive(Debug)]
 struct Certificate {
     config: ServerTls,
     provider: Arc<CryptoProvider>,
     read: Mutex<(Changed, Arc<CertifiedKey>)>,
-    /// The last second, counted from 1970, at which it counts; 0: it does not say. The lock is kept while files are
-    /// read, and the node must not wait for those.
+    /// The last second (Unix time) at which the certificate is valid, or 0 if unknown. It is stored
+    /// outside the lock, which is held while files are read, because the node must not wait for
+    /// disk I/O.
     ends_at: AtomicI64,
 }
 
@@ -200,8 +208,8 @@ impl Certificate {
         let mut known = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let at = changed(&self.config);
         if at != known.0 {
-            // Once for each change: a key with a password costs time. But a file that was read half written may be
-            // whole by now and bear the same date.
+            // Read only once per change, because decrypting a key is slow. However, a file that was
+            // read while half written may be complete by now and still have the same timestamp.
             known.0 = remembered(at);
             match read(&self.config, &self.provider) {
                 Ok(fresh) => {
@@ -221,21 +229,23 @@ impl ResolvesServerCert for Certificate {
     }
 }
 
-/// The end of the certificate in this chain that ends first.
+/// Returns the earliest expiry time in this certificate chain.
 fn first_end(shown: &CertifiedKey) -> Option<i64> {
     shown.cert.iter().filter_map(ends_at).min()
 }
 
-/// The subject of a client's certificate, as in `CN=operator`.
+/// Returns the subject of a client certificate, such as `CN=operator`.
 pub fn subject(certificate: &CertificateDer<'_>) -> String {
     let read = X509Certificate::from_der(certificate);
     read.map_or_else(|_| String::from("unreadable"), |(_, read)| read.subject().to_string())
 }
 
-/// When the certificate and its key last changed, their owner and mode included: since 1970.
+/// The ctime of the certificate file and of the key file, since the Unix epoch. It also reflects
+/// changes of owner and mode.
 type Changed = [Option<Duration>; 2];
 
-/// The kernel gives changes within a few milliseconds one date: what comes later than this has another.
+/// The kernel gives changes within a few milliseconds the same timestamp. A change after this
+/// interval gets a different one.
 const DATED_ALIKE: Duration = Duration::from_millis(100);
 
 fn changed(config: &ServerTls) -> Changed {
@@ -245,7 +255,8 @@ fn changed(config: &ServerTls) -> Changed {
     })
 }
 
-/// Nothing, where the next change could bear the same date.
+/// Returns the timestamps to cache. Returns empty ones if another change could still get the same
+/// timestamp.
 fn remembered(at: Changed) -> Changed {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let is_settled = at.iter().flatten().all(|at| now.abs_diff(*at) > DATED_ALIKE);

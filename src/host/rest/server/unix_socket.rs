@@ -1,5 +1,5 @@
-//! The socket of the operators on this host, `ctl.sock` in `raft.data_dir`: who connects as root or as the daemon's
-//! account is known by the kernel, and needs no password (SEC-24).
+//! The Unix socket for local operators, `ctl.sock` in `raft.data_dir`. The kernel authenticates
+//! clients that connect as root or as the daemon's OS user, so they need no password (SEC-24).
 use std::io;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -17,10 +17,11 @@ use surus_pure::config::Config;
 pub const NAME: &str = "ctl.sock";
 const BACKLOG: i32 = 64;
 
-/// Mark of a connection over the socket, with the account at its other end.
+/// Marks a connection on the Unix socket with the UID of its client.
 pub struct Local(pub u32);
 
-/// Opens the socket; `None`, with a line in the log: operators on this host need the password, too.
+/// Opens the socket. On failure, logs a warning and returns `None`; local operators then need the
+/// password too.
 pub fn open(config: &Config) -> Option<UnixListener> {
     let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir())?;
     let path = dir.join(NAME);
@@ -33,8 +34,8 @@ pub fn open(config: &Config) -> Option<UnixListener> {
     open_at(&path).inspect_err(told).ok()
 }
 
-/// The mode is that of the socket before it has a name: the directory may belong to another account, which could put
-/// a link in the place of what is changed afterwards.
+/// Creates the socket and sets its mode before binding. The directory may belong to another OS
+/// user, who could replace the path with a symlink before a later chmod.
 fn open_at(path: &Path) -> io::Result<UnixListener> {
     match unlink(path) {
         Err(error) if error != rustix::io::Errno::NOENT => return Err(error.into()),
@@ -47,7 +48,7 @@ fn open_at(path: &Path) -> io::Result<UnixListener> {
     Ok(socket.into())
 }
 
-/// Marks a connection of an account that may do everything here.
+/// Marks the connection as local if its OS user has full access.
 pub fn identify(stream: &UnixStream, held: &mut Extensions) {
     let own = rustix::process::geteuid().as_raw();
     if let Some(uid) =

@@ -6,7 +6,7 @@ use tokio::runtime::Builder;
 use super::*;
 use crate::rest::read_by_login;
 
-/// A node with these lines in its section `restapi`.
+/// Returns a fake node with these lines in its `restapi` section.
 fn handle(rules: &str) -> Handle {
     let text = format!(
         "scope: s\nname: n\nraft: {{data_dir: /r, self_addr: 127.0.0.1:2380}}\n\
@@ -15,7 +15,7 @@ fn handle(rules: &str) -> Handle {
     Handle::made_up(&text)
 }
 
-/// No password is asked for, and none is taken, where others on the way could read it.
+/// No password is requested or accepted on a connection where it could be read in transit.
 /// Spec: SEC-22, SEC-33.
 #[tokio::test]
 async fn over_plain_http_other_hosts_only_read_where_that_is_wanted() {
@@ -32,7 +32,7 @@ async fn over_plain_http_other_hosts_only_read_where_that_is_wanted() {
     }
 }
 
-/// Else passwords are tried as fast as a connection carries them.
+/// Otherwise passwords could be guessed as fast as the connection allows.
 #[tokio::test]
 async fn after_ten_wrong_passwords_no_further_one_is_looked_at() {
     let handle = handle("authentication: {username: admin, password: secret}");
@@ -47,7 +47,7 @@ async fn after_ten_wrong_passwords_no_further_one_is_looked_at() {
     assert_eq!(refused.map(|reply| reply.code), Some(429), "though it is the right one");
 }
 
-/// A neighbour with many addresses would keep the operators out.
+/// Otherwise an attacker with many addresses in the same network could lock out the operators.
 #[tokio::test]
 async fn a_network_that_is_closed_stays_open_to_the_allowlist() {
     let login = "authentication: {username: admin, password: secret}";
@@ -63,7 +63,8 @@ async fn a_network_that_is_closed_stays_open_to_the_allowlist() {
     assert_eq!(refused.map(|reply| reply.code), None);
 }
 
-/// A copy of the configuration that was made so had `<secret>` in it, which was noticed only when it was needed.
+/// Otherwise a configuration backup would contain `<secret>`, which would be noticed only during a
+/// restore.
 #[tokio::test]
 async fn an_admin_reads_secrets_where_nothing_may_be_changed_from() {
     let login = "authentication: {username: admin, password: secret}";
@@ -77,14 +78,14 @@ async fn an_admin_reads_secrets_where_nothing_may_be_changed_from() {
     assert!(!is_admin(&without, &handle).await);
 }
 
-/// Reads never wait for others, and operators need them most while the DNS is down.
+/// Reads must not block on other systems, and operators need them most while DNS is down.
 #[test]
 fn a_read_does_not_wait_for_a_name_that_is_not_found() {
     let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
     let runtime = runtime.expect("a runtime");
     let (_end, busy) = std::sync::mpsc::channel::<()>();
     runtime.block_on(async {
-        // Names are looked up by such a thread, and there is no other.
+        // Occupy the only blocking thread, which DNS lookups need.
         tokio::task::spawn_blocking(move || busy.recv());
         let handle = handle("allowlist: [backup.example]\n  plain: all");
         let from: SocketAddr = "10.0.0.3:5".parse().expect("an address");
@@ -97,7 +98,7 @@ fn a_read_does_not_wait_for_a_name_that_is_not_found() {
     runtime.shutdown_background();
 }
 
-/// Balancers and operators' machines get other addresses, and keep their names.
+/// Load balancers and operators' machines keep their names when their addresses change.
 #[tokio::test]
 async fn the_allowlist_may_name_hosts() {
     let entries = ["192.0.2.1", "localhost"].map(String::from);
@@ -105,7 +106,7 @@ async fn the_allowlist_may_name_hosts() {
     assert!(!allowed(Some([192, 0, 2, 9].into()), &entries).await);
 }
 
-/// By a change of the configuration every node runs a program.
+/// A configuration change can make every node run an arbitrary command.
 #[tokio::test]
 async fn without_any_rule_a_change_from_afar_is_refused() {
     let handle = handle("plain: all");

@@ -9,7 +9,7 @@ fn named(names: &[&'static str]) -> Vec<ServerName<'static>> {
     names.iter().map(|name| ServerName::try_from(*name).expect("a name")).collect()
 }
 
-/// Clients that trust it by its file go on for years, and no day comes at which all are refused.
+/// Clients that pin the file keep working for years, and the certificate never expires unrenewed.
 /// Spec: SEC-21.
 #[test]
 fn a_certificate_stays_until_its_last_year_or_another_name() {
@@ -41,7 +41,8 @@ fn a_certificate_stays_until_its_last_year_or_another_name() {
     assert_ne!(shown(&named(&["pg2"]), NOW_S + 3600 * DAY_S), second);
 }
 
-/// Monitoring and load balancers check it by the address at which they reach the node.
+/// Monitoring systems and load balancers verify the certificate against the address that they
+/// connect to.
 /// Spec: SEC-21.
 #[test]
 fn a_certificate_names_the_addresses_of_its_node() {
@@ -56,7 +57,7 @@ fn a_certificate_names_the_addresses_of_its_node() {
     }
 }
 
-/// No file system takes a name of this length: the look fails, for root, too.
+/// No file system accepts a name of this length, so opening it fails even for root.
 #[test]
 fn a_certificate_that_cannot_be_read_is_not_replaced() {
     let place = tempfile::tempdir().expect("a directory");

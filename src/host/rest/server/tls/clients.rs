@@ -1,4 +1,4 @@
-//! The check of clients' certificates.
+//! Verifies client certificates.
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
@@ -10,8 +10,8 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, Sig
 use crate::tls::libpq::in_time;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// One that is itself among the known ones is good, also when it is marked as an authority: that is how one certificate
-/// for everything is made.
+/// A verifier that also accepts a certificate that is itself in the trusted set, even if it is
+/// marked as a CA. This supports setups that use one self-signed certificate for everything.
 #[derive(Debug)]
 pub(super) struct Clients {
     known: Vec<CertificateDer<'static>>,

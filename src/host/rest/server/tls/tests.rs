@@ -44,7 +44,7 @@ fn a_certificate_that_is_replaced_before_its_key_counts_with_the_key() {
     assert_ne!(served.current().cert, before);
 }
 
-/// An alert on the one of before would never end.
+/// Otherwise an expiry alert for the previous certificate would never clear.
 /// Spec: SEC-29.
 #[test]
 fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
@@ -61,7 +61,8 @@ fn the_end_that_is_told_is_that_of_the_certificate_in_use() {
     assert_eq!(days, 60);
 }
 
-/// Clients connect all the while, and each pair is written in place, the certificate half at first.
+/// Clients connect continuously while each pair is overwritten in place, with the certificate only
+/// half written at first.
 /// Spec: SEC-29.
 #[test]
 fn certificates_change_under_load_and_every_client_gets_a_whole_pair() {
@@ -115,7 +116,8 @@ fn a_client_certificate_that_is_listed_itself_expires_all_the_same() {
     assert!(!counts(UnixTime::since_unix_epoch(next_year)));
 }
 
-/// A certificate is public, and everybody can make one: its key and its authority say whose it is.
+/// Certificates are public and can be created by any party, so only the key and the issuer identify
+/// a client.
 /// Spec: SEC-20.
 #[tokio::test]
 async fn a_client_is_known_by_its_key_and_its_authority() {
@@ -151,7 +153,8 @@ async fn a_client_is_known_by_its_key_and_its_authority() {
     }
 }
 
-/// Clients that trust the node's own certificate would be refused, or go on in plain text.
+/// Otherwise clients that trust the self-signed certificate would be refused or fall back to plain
+/// text.
 #[test]
 fn a_reload_without_a_certificate_leaves_tls_as_it_was() {
     let at = tempfile::tempdir().expect("a folder");
@@ -160,7 +163,7 @@ fn a_reload_without_a_certificate_leaves_tls_as_it_was() {
     let mut config = load("surus.yml".as_ref(), text, &Default::default()).expect("it is sound");
     config.raft.data_dir = at.path().to_owned();
     let mut spoiled = config.clone();
-    // No file system takes a name of this length: the look fails, for root, too.
+    // No file system accepts a name of this length, so stat fails even for root.
     spoiled.raft.data_dir = at.path().join("x".repeat(300));
     let offers_tls = |tls: &Tls| tls.0.read().expect("it is whole").acceptor.is_some();
     let tls = Tls::of(&config).expect("one is made");
