@@ -1,12 +1,13 @@
-//! REST client for the nodes of a cluster, used by `surus ctl`, and by a daemon that cannot start.
+//! REST client for the nodes of a cluster, used by `surus ctl` and by a daemon that cannot start.
 //!
-//! The configuration names this node's own REST address; the rest is learned from `/cluster`. Dead
-//! members cost one short connection attempt. The daemon on this host is asked over its socket, if
-//! this account may use that. Nothing here needs a quorum. A call is sent once: the outcome of a
-//! change without an answer is unknown.
+//! The configuration provides this node's REST address, and the other addresses are discovered from
+//! `/cluster`. An unreachable member costs one short connection attempt. The local daemon is
+//! contacted through its Unix socket if this OS user may use it. Nothing here needs a quorum. Each
+//! request is sent only once, so the outcome of a change without a response is unknown.
 //!
-//! Invariant: a password leaves this host over TLS alone. Members without `restapi.certfile` are then known by the
-//! certificates that they have told the cluster, others by those that the section `ctl` trusts.
+//! Invariant: a password leaves this host only over TLS. Members without `restapi.certfile` are
+//! authenticated by the certificate fingerprints that they have published to the cluster. All other
+//! members are authenticated by the certificates that the `ctl` section trusts.
 mod cluster;
 mod endpoints;
 mod local_socket;
@@ -40,52 +41,55 @@ pub use self::endpoints::{base, configured_doors, own_doors};
 
 const CONNECT_WAIT: Duration = Duration::from_secs(2);
 const READ_WAIT: Duration = Duration::from_secs(5);
-/// Limit for the reply to a restart or a switchover.
+/// Timeout for the response to a restart or a switchover.
 pub const ACTION_WAIT: Duration = Duration::from_secs(600);
 
-/// Reply of a node.
+/// A node's HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// HTTP status code.
     pub code: u16,
-    /// The body as text; of an error page only its message.
+    /// The body as text. For an error page, only its message.
     pub body: String,
-    /// The ETag header: version of the answer; `None` without one.
+    /// The ETag header with the version of the resource, or `None` if it is absent.
     pub etag: Option<String>,
 }
 
-/// A client of one cluster. Threads that have a clone each do not wait for each other.
+/// A client for one cluster. Threads that each use a clone do not block each other.
 #[derive(Clone)]
 pub struct Client {
     agent: Agent,
     authorization: Option<String>,
-    /// Configuration of a node of the cluster; `None` when only addresses were given.
+    /// The configuration of a node in the cluster, or `None` if only addresses were given.
     pub config: Option<Config>,
-    /// Base addresses in the order in which they are tried, `http://host:port`.
+    /// Base URLs (`http://host:port`) in the order in which they are tried.
     doors: Vec<String>,
-    /// The first address begins with `https`, and the configuration alone would not say so: then no member is asked in
-    /// plain text. Each speaks TLS at the address that it tells as `http`, too.
+    /// Whether to use TLS for all members, because the first URL uses `https` although the
+    /// configuration does not require it. Every member also accepts TLS at the address that it
+    /// publishes as `http`.
     encrypts: bool,
-    /// The members that are known by their own certificates.
+    /// Fingerprints of the members' self-signed certificates.
     pins: Arc<Pins>,
-    /// The operator named the address, so no address of the configured cluster may be tried.
+    /// Whether the operator specified the address, in which case no address of the configured
+    /// cluster may be tried.
     has_explicit_target: bool,
 }
 
 impl Client {
-    /// A client for one configuration, without any arguments.
+    /// Creates a client from a configuration alone.
     pub fn of(config: Config) -> Client {
         let doors = configured_doors(&config);
         Client::new(Some(config), doors)
     }
 
-    /// A client for these addresses, tried in their order; credentials come from the configuration.
+    /// Creates a client that tries these addresses in order. Credentials come from the
+    /// configuration.
     pub fn new(config: Option<Config>, doors: Vec<String>) -> Client {
         Client::pinned(config, doors, None)
     }
 
-    /// As [`Client::new`]. The certificate at the first address, which begins with `https`, is known by the fingerprint
-    /// `pin` alone, whatever else is trusted; `None`: as at any other.
+    /// Like [`Client::new`]. If `pin` is given, the first address, which must use `https`, is
+    /// authenticated only by that certificate fingerprint, regardless of what else is trusted.
     pub fn pinned(config: Option<Config>, mut doors: Vec<String>, pin: Option<String>) -> Client {
         let mut seen = Vec::new();
         doors.retain(|door| {
@@ -117,22 +121,23 @@ impl Client {
         Client { agent, authorization, config, doors, encrypts, pins, has_explicit_target: false }
     }
 
-    /// Creates a client for the cluster at `door`, which can differ from the cluster of `config`.
+    /// Creates a client for the cluster at the given address, which can differ from the cluster of
+    /// `config`.
     pub fn for_target(config: Option<Config>, door: String, pin: Option<String>) -> Client {
         Client { has_explicit_target: true, ..Client::pinned(config, vec![door], pin) }
     }
 
-    /// Base addresses of REST interfaces, in the order in which they are tried.
+    /// Returns the base URLs of the REST APIs in the order in which they are tried.
     pub fn doors(&self) -> &[String] {
         &self.doors
     }
 
-    /// GET from one member.
+    /// Sends a GET request to one member.
     pub fn get(&self, base: &str, path: &str) -> Result<Response, Problem> {
         self.call("GET", base, path, None, READ_WAIT)
     }
 
-    /// Sends any request to one member. `Err` is the reason for which there is no answer at all.
+    /// Sends a request to one member. Returns an error only if there is no response at all.
     pub fn call(
         &self,
         method: &str,
@@ -188,8 +193,8 @@ impl Client {
         Ok(Response { code: response.status().as_u16(), body, etag })
     }
 
-    /// The address at which the member with this one is asked, and whether the password is sent along. Each member
-    /// speaks TLS at the address that it tells as `http`, too.
+    /// Returns the URL to use for the member at `base`, and whether to send the password. Every
+    /// member also accepts TLS at the address that it publishes as `http`.
     fn way(&self, method: &str, base: &str, path: &str) -> (String, bool) {
         let Some(at) = base.strip_prefix("http://") else { return (base.to_owned(), true) };
         let needs_login = self.authorization.is_some() && depends_on_login(method, path);
@@ -209,20 +214,20 @@ impl Client {
         self.agent.run(request)
     }
 
-    /// The cluster's name: that in a member's answer, else the configuration's scope.
+    /// Returns the cluster name from a member's response, or else the configured scope.
     pub fn scope(&self, body: &Value) -> String {
         let told = body["scope"].as_str().filter(|scope| !scope.is_empty());
         let configured = self.config.as_ref().map(|config| config.scope.as_str());
         told.or(configured).unwrap_or_default().to_owned()
     }
 
-    /// GET from a member that answers.
+    /// Sends a GET request to any reachable member.
     pub fn any(&self, path: &str) -> Result<Response, Problem> {
         self.get(&self.open_door()?, path)
     }
 
-    /// A change that any member accepts. It goes to one of them only: without an answer it may
-    /// have been done, and asking another would do it twice.
+    /// Sends a change that any member accepts. It is sent to only one member, because a change
+    /// without a response may have been applied, and a retry would apply it twice.
     pub fn change(
         &self,
         method: &str,
@@ -233,14 +238,14 @@ impl Client {
     }
 }
 
-/// True where a password changes the answer. Other reads do without, so that none is sent to a member of which nothing
-/// is known yet.
+/// Returns true if credentials affect the response. Other reads omit them, so that no password is
+/// sent to a member that has not been authenticated yet.
 fn depends_on_login(method: &str, path: &str) -> bool {
     let first = path.trim_start_matches('/').split(['/', '?']).next().unwrap_or_default();
     roles::depends_on_login(method, first)
 }
 
-/// True where something listens at this address, whatever it answers.
+/// Returns true if a TCP connection to this address succeeds.
 pub fn listens(door: &str) -> bool {
     let at = door.split_once("://").map_or(door, |(_, at)| at);
     let mut resolved = at.to_socket_addrs().into_iter().flatten();
@@ -253,7 +258,7 @@ pub fn plain_agent(config: ureq::config::Config) -> Agent {
     Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
-/// The way to the daemon of the node that this configuration is of.
+/// Returns the connector for the Unix socket of the daemon that this configuration describes.
 fn local(config: Option<&Config>) -> Local {
     let dir = config.map(|config| &config.raft.data_dir).filter(|dir| dir.is_dir());
     let own = config.map(own_doors).unwrap_or_default();
@@ -262,7 +267,7 @@ fn local(config: Option<&Config>) -> Local {
     Local { socket: dir.map(|dir| dir.join(unix_socket::NAME)), addresses }
 }
 
-/// The JSON of a good answer.
+/// Parses the JSON body of a successful response.
 pub fn parse(response: Response) -> Result<Value, Problem> {
     if response.code != 200 {
         return Err(problem!("status code {}, {}", response.code, response.body.trim()));
@@ -270,7 +275,8 @@ pub fn parse(response: Response) -> Result<Value, Problem> {
     serde_json::from_str(&response.body).context("not JSON")
 }
 
-/// Text of an error page, by which Patroni answers some faults; `None` for other bodies.
+/// Returns the message of an HTML error page, which Patroni uses for some errors, or `None` for any
+/// other body.
 fn words_of_page(body: &str) -> Option<String> {
     let page = body.strip_prefix("<!DOCTYPE html>")?;
     let words = page.split_once("<p>")?.1.split_once("</p>")?.0;

@@ -1,4 +1,4 @@
-//! The members of a cluster, as the first of them that answers tells.
+//! Discovers the members of a cluster from the first member that responds.
 use std::collections::VecDeque;
 
 use serde_json::Value;
@@ -9,8 +9,8 @@ use crate::storage::offline_dump;
 use surus_pure::problem::{Problem, problem};
 
 impl Client {
-    /// Notes the certificates that the member at `door` tells. Where others could have changed its answer, they count
-    /// only if the configuration names no certificates to go by.
+    /// Records the certificate fingerprints that a member reports. If the response could have been
+    /// modified in transit, they are used only if the configuration names no trusted certificates.
     pub(super) fn learn(&self, door: &str, body: &Value) {
         let (asked, _) = self.way("GET", door, "/cluster");
         let certain = asked.strip_prefix("http://").is_none_or(stays_here);
@@ -20,8 +20,8 @@ impl Client {
         }
     }
 
-    /// The body of `/cluster`: from a member that sees a quorum if there is one, else from the
-    /// first that answers, whose body then reports the missing quorum.
+    /// Returns the body of `/cluster` from a member that has a quorum. If there is none, returns
+    /// the first response, which then reports the missing quorum.
     pub fn cluster(&self) -> Result<Value, Problem> {
         let mut tried: Vec<String> = Vec::new();
         let mut errors = Vec::new();
@@ -49,8 +49,8 @@ impl Client {
         best.ok_or_else(|| problem!("No member answers: {}", errors.join("; ")))
     }
 
-    /// Returns the body of `/cluster` at `door`. If another member has returned `known` before,
-    /// both must belong to the same cluster.
+    /// Returns the body of `/cluster` from one endpoint. If another member has returned `known`
+    /// before, both must belong to the same cluster.
     fn cluster_at(&self, door: &str, known: Option<&Value>) -> Result<Value, Problem> {
         let body = self.get(door, "/cluster").and_then(parse)?;
         if known.is_some_and(|known| is_other_cluster(known, &body)) {
@@ -59,12 +59,12 @@ impl Client {
         of_own_cluster(self.config.as_ref(), door, body)
     }
 
-    /// The known REST addresses of members at which something listens, whatever it answers.
+    /// Returns the known REST addresses of members that accept TCP connections.
     pub fn listening(&self) -> impl Iterator<Item = String> {
         self.doors.iter().cloned().chain(self.remembered_doors()).filter(|door| listens(door))
     }
 
-    /// Addresses that the stopped daemon's state directory remembers.
+    /// Returns the member addresses stored in the stopped daemon's state directory.
     fn remembered_doors(&self) -> Vec<String> {
         let config =
             self.config.as_ref().filter(|config| !config.raft.data_dir.as_os_str().is_empty());
@@ -72,7 +72,7 @@ impl Client {
         stored.map(|dump| member_doors(&dump["cluster"]["members"])).unwrap_or_default()
     }
 
-    /// The address of a member that answers; one that sees a quorum, if there is one.
+    /// Returns the address of a reachable member, preferring a member that has a quorum.
     pub(super) fn open_door(&self) -> Result<String, Problem> {
         let cluster = self.cluster()?;
         let members = &cluster["surus"]["members"];

@@ -1,4 +1,4 @@
-//! Base addresses at which the nodes of a cluster are asked: by the configuration, and by what a node answers.
+//! Derives the base URLs of a cluster's nodes from the configuration and from a node's response.
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 use serde_json::Value;
@@ -14,8 +14,9 @@ pub(super) fn member_doors(members: &Value) -> Vec<String> {
     members.values().filter_map(|member| member["api_url"].as_str()).map(base).collect()
 }
 
-/// The body of `/cluster`, unless the configuration names this address and another cluster: a port is easily left as it
-/// was in the file of another. An address that was given beside the configuration may be of any cluster.
+/// Returns the body of `/cluster`, or an error if a configured address belongs to a different
+/// cluster. That easily happens when a port is copied from another cluster's file. An address that
+/// was given outside the configuration may belong to any cluster.
 pub(super) fn of_own_cluster(
     config: Option<&Config>,
     door: &str,
@@ -30,21 +31,23 @@ pub(super) fn of_own_cluster(
     Err(problem!("{door} is a node of the cluster {its}, and the configuration is of {own}"))
 }
 
-/// Base address `http://host:port` of an address or URL; another scheme than `https` is replaced by `http`.
+/// Returns the base URL (`http://host:port`) of an address or URL. Any scheme other than `https` is
+/// replaced with `http`.
 pub fn base(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let scheme = if scheme.eq_ignore_ascii_case("https") { "https" } else { "http" };
     format!("{scheme}://{}", rest.split('/').next().unwrap_or_default())
 }
 
-/// True where `host:port` is this host itself: a request stays off the network.
+/// Returns true if `host:port` is on this host, so that a request does not cross the network.
 pub(super) fn stays_here(at: &str) -> bool {
     let resolved: Vec<SocketAddr> = at.to_socket_addrs().into_iter().flatten().collect();
     !resolved.is_empty() && resolved.iter().all(is_own)
 }
 
-/// For packets to an address of this host the kernel takes the same one as the sender's. None is sent for that.
-/// (To bind to the address is no proof: `net.ipv4.ip_nonlocal_bind` allows it for those of others.)
+/// Returns true if the address is local. For a local destination, the kernel selects the same
+/// address as the source, and this check sends no packet. Binding to the address would prove
+/// nothing, because `net.ipv4.ip_nonlocal_bind` allows binding to remote addresses.
 fn is_own(at: &SocketAddr) -> bool {
     let any: IpAddr = match at {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -55,8 +58,9 @@ fn is_own(at: &SocketAddr) -> bool {
     at.ip().is_loopback() || sender.is_ok_and(|sender| sender.ip() == at.ip())
 }
 
-/// Our own REST addresses first, then the same port on the hosts of the Raft partners. Without an
-/// address of our own it is the usual port, also on the host of `raft.self_addr`.
+/// Returns this node's REST URLs, followed by the same port on the hosts of its Raft partners. If
+/// this node has no REST address, uses the default port and also includes the host of
+/// `raft.self_addr`.
 pub fn configured_doors(config: &Config) -> Vec<String> {
     let (own, scheme) = (&config.restapi.connect_address, scheme(config));
     let port = if own.port > 0 { own.port } else { REST_PORT };
@@ -67,7 +71,7 @@ pub fn configured_doors(config: &Config) -> Vec<String> {
     own_doors(config).into_iter().chain(partners).collect()
 }
 
-/// Base addresses of this node's own daemon.
+/// Returns the base URLs of this node's daemon.
 pub fn own_doors(config: &Config) -> Vec<String> {
     let reachable = |at: &HostPort| {
         let host = match at.host.as_str() {

@@ -1,5 +1,5 @@
-//! The way to this host's own daemon: its socket, where there is one that this account may use, in place of the
-//! address of its REST interface. No password and no certificate is needed there.
+//! Connects to the local daemon through its Unix socket instead of its REST address, if the socket
+//! exists and this OS user may use it. The socket needs no password or certificate.
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -10,19 +10,19 @@ use ureq::unversioned::transport::{ConnectionDetails, Connector, Either, Transpo
 
 use super::stream::Connected;
 
-/// Connects to the socket instead of to these addresses.
+/// A connector that uses the Unix socket instead of these addresses.
 #[derive(Debug)]
 pub struct Local {
-    /// The daemon's socket; `None`: no configuration names its directory.
+    /// The daemon's socket, or `None` if no configuration names its directory.
     pub socket: Option<PathBuf>,
-    /// `host:port` of the same daemon.
+    /// The `host:port` addresses of the same daemon.
     pub addresses: Vec<String>,
 }
 
 impl<In: Transport> Connector<In> for Local {
     type Out = Either<In, Connected<UnixStream>>;
 
-    /// `None` where the next connector has to try the address.
+    /// Returns `None` if the next connector should try the address.
     fn connect(
         &self,
         details: &ConnectionDetails,
@@ -41,7 +41,8 @@ impl<In: Transport> Connector<In> for Local {
     }
 }
 
-/// Never waits: a daemon that is frozen leaves those that ask in its queue, and `connect` would wait for a place in it.
+/// Connects without blocking. A frozen daemon leaves clients in its backlog, and a blocking
+/// `connect` would wait until the backlog has space.
 fn open(path: &Path) -> io::Result<UnixStream> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;

@@ -1,8 +1,9 @@
-//! Certificates of REST interfaces that are known by their fingerprints (SEC-28): those that members have made for
-//! themselves, as `/cluster` tells them, and the one that the operator names with an address.
+//! Pinned certificate fingerprints of REST APIs (SEC-28): the members' self-signed certificates as
+//! reported by `/cluster`, and the fingerprint that the operator specifies with an address.
 //!
-//! Each daemon tells the others the fingerprint of its own over the Raft port, where it is known by the key that the
-//! log names. So no authority has to sign them, and a host that answers in a member's place is not sent anything.
+//! Each daemon publishes its fingerprint over the Raft port, where it is authenticated by the key
+//! in the Raft log. The certificates therefore need no certificate authority, and nothing is sent
+//! to a host that impersonates a member.
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -10,22 +11,23 @@ use serde_json::Value;
 
 use super::endpoints::base;
 
-/// Fingerprints of certificates, by the address at which they are shown: `host:port`.
+/// Certificate fingerprints by address (`host:port`).
 #[derive(Debug, Default)]
 pub struct Pins {
     told: Mutex<BTreeMap<String, String>>,
-    /// The operator's, which nothing that is told replaces, with its address; `None`: there is none.
+    /// The address and fingerprint that the operator specified, if any. A reported fingerprint
+    /// never overrides it.
     given: Option<(String, String)>,
 }
 
 impl Pins {
-    /// With the fingerprint that the operator gave for this address.
+    /// Creates a set with the address and fingerprint that the operator specified.
     pub fn with(given: Option<(String, String)>) -> Pins {
         Pins { given, ..Pins::default() }
     }
 
-    /// Notes those of `members`, a part of the answer to `/cluster`. Where others could have changed it on its way, it
-    /// is not `certain`, and replaces nothing.
+    /// Records the fingerprints in `members`, a part of the `/cluster` response. A response that
+    /// could have been modified in transit never replaces a known fingerprint.
     pub fn note(&self, members: &Value, certain: bool) {
         let mut known = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         for member in members.as_object().into_iter().flat_map(|members| members.values()) {
@@ -40,14 +42,14 @@ impl Pins {
         }
     }
 
-    /// The fingerprint of the certificate that is shown at this address; `None`: it is not known.
+    /// Returns the fingerprint of the certificate at this address, or `None` if it is unknown.
     pub fn of(&self, address: &str) -> Option<String> {
         let told =
             || self.told.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned();
         self.given(address).or_else(told)
     }
 
-    /// The same, if the operator gave it.
+    /// Returns the fingerprint for this address only if the operator specified it.
     pub fn given(&self, address: &str) -> Option<String> {
         let (_, pin) = self.given.as_ref().filter(|(at, _)| at == address)?;
         Some(pin.clone())

@@ -13,7 +13,7 @@ use ureq::unversioned::transport::{
 pub struct Connected<S> {
     buffers: LazyBuffers,
     stream: S,
-    /// The connection cannot be intercepted, so an `https` address needs no TLS.
+    /// Whether the connection cannot be intercepted, so that an `https` address needs no TLS.
     is_private: bool,
 }
 

@@ -15,7 +15,8 @@ fn an_error_page_is_its_sentence() {
     assert_eq!(words_of_page("plain <p>text</p>"), None);
 }
 
-/// Members without `restapi.certfile` tell an address with `http`, and the password would go there in clear.
+/// Members without `restapi.certfile` publish an `http` address, to which the password would
+/// otherwise be sent unencrypted.
 /// Spec: SEC-28.
 #[test]
 fn a_client_that_asks_one_member_over_tls_asks_all_so() {
@@ -62,7 +63,7 @@ fn a_password_leaves_this_host_over_tls_alone() {
     assert_eq!(client.pins.of("198.51.100.7:1").as_deref(), Some("77"));
 }
 
-/// One that is cut off shows the cluster as it was, and its leader as the present one.
+/// A partitioned member reports a stale cluster state, including a former leader.
 #[test]
 fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
     let members = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
@@ -78,13 +79,13 @@ fn a_member_that_sees_a_majority_speaks_for_the_cluster() {
     assert_eq!(told["surus"]["quorum"], true);
 }
 
-/// It would be carried out there under this cluster's name.
+/// The change would be applied to the wrong cluster.
 #[test]
 fn an_order_goes_to_no_node_of_another_cluster() {
     let nodes = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [other, own] = nodes.each_ref().map(|it| it.local_addr().expect("it is bound"));
     for (node, scope) in nodes.into_iter().zip(["other", "s"]) {
-        // Its own address is one that this host does not reach.
+        // The member publishes an address that this host cannot reach.
         let n1 = json!({"api_url": "http://127.0.0.1:1/patroni"});
         let surus = json!({"quorum": true, "node": "n1", "members": {"n1": n1}});
         let body = json!({"scope": scope, "surus": surus}).to_string();
@@ -106,7 +107,7 @@ fn answer(mut stream: impl Read + Write, word: &str) {
     stream.write_all(format!("{head}\r\n\r\n{word}").as_bytes()).expect("it is read");
 }
 
-/// An order for another member would else be carried out here.
+/// Otherwise a command for another member would be executed locally.
 #[test]
 fn the_socket_of_this_host_is_for_its_own_node_alone() {
     let place = tempfile::tempdir().expect("a directory");

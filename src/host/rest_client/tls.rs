@@ -1,4 +1,5 @@
-//! TLS for the REST client, by the section `ctl`; servers are trusted as by libpq's keywords.
+//! TLS for the REST client, configured by the `ctl` section. Servers are verified as with the
+//! corresponding libpq parameters.
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
@@ -20,24 +21,25 @@ use crate::tls::libpq::{self, SslMode};
 use surus_pure::config::ClientTls;
 use surus_pure::problem::Problem;
 
-/// Limit for a member's part in a handshake. That for connecting finds hosts that are gone, and is too short for
-/// busy ones.
+/// Timeout for the TLS handshake. The connect timeout is meant to detect dead hosts and is too
+/// short for busy ones.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// Encrypts connections to addresses that begin with `https`. Its files are read for each of them, and for
-/// no other.
+/// A connector that encrypts connections to `https` addresses. It reads its files for each such
+/// connection, and never for plain ones.
 pub struct Encrypting {
-    /// The section `ctl`.
+    /// The `ctl` section.
     pub tls: ClientTls,
-    /// The certificate of this node's own REST interface, which is trusted where no authority is named; `None`: it has
-    /// none.
+    /// The certificate of this node's REST API, if it has one. It is trusted if no certificate
+    /// authority is configured.
     pub own: Option<PathBuf>,
-    /// The members that are known by their own certificates.
+    /// Fingerprints of the members' self-signed certificates.
     pub pins: Arc<Pins>,
 }
 
 impl Encrypting {
-    /// TLS to the server that has the certificate with the fingerprint `pin`; `None`: to each that is trusted.
+    /// Returns a TLS configuration that accepts only the certificate with fingerprint `pin`, or any
+    /// trusted certificate if `pin` is `None`.
     fn config(&self, pin: Option<String>) -> Result<ClientConfig, Problem> {
         let mut client = pin.map_or_else(|| self.trusting(), libpq::client_pinned)?;
         if let Some(certfile) = &self.tls.certfile {
@@ -61,14 +63,16 @@ impl Encrypting {
         let options: Vec<(String, String)> =
             root.into_iter().map(|root| ("sslrootcert".into(), root)).collect();
         let mode = if config.insecure { SslMode::Prefer } else { SslMode::VerifyFull };
-        // One that this account may not read is not trusted; the refusal then says what to do.
+        // A certificate that this OS user cannot read is not trusted. The handshake error then
+        // explains what to do.
         let own = self.own.as_ref().filter(|_| config.cacert.is_none());
         let own = own.and_then(|path| libpq::certificates("restapi.certfile", &text(path)).ok());
         libpq::client_trusting(own.unwrap_or_default(), &options, mode)
     }
 }
 
-/// The error of a handshake, with what to do about it; the server's fingerprint may be a given one.
+/// Adds a remedy to a handshake error. `is_given` is true if the operator specified the server's
+/// fingerprint.
 fn told(error: io::Error, is_given: bool) -> io::Error {
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
@@ -122,7 +126,7 @@ impl<In: Transport> Connector<In> for Encrypting {
         let given = self.pins.given(address);
         let is_given = given.is_some();
         let pin = self.pins.of(address).filter(|_| !is_given && !self.tls.insecure);
-        // A member that has told its certificate asks for none.
+        // A member that has published its certificate requests no client certificate.
         let config = pin.map_or_else(|| self.config(given), libpq::client_pinned);
         let config = config.map_err(|problem| wrong(problem.to_string()))?;
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
@@ -182,7 +186,8 @@ impl Transport for Encrypted {
 mod tests {
     use super::*;
 
-    /// No authority helps against that, and it was to be named.
+    /// Configuring a certificate authority does not help with an expired certificate, so it must
+    /// not be suggested.
     #[test]
     fn a_certificate_that_has_ended_is_to_be_replaced() {
         let said = |why: CertificateError| {
