@@ -1,7 +1,7 @@
-//! The part of Surus that decides: no clock, no disk, no network, no randomness, no actors.
+//! The decision logic of Surus. It uses no clock, disk, network, randomness or actors.
 //!
-//! Time arrives as a value, randomness arrives as a value, maps are ordered. Pure code does not
-//! log: its records are the log, and the host prints them.
+//! Time and randomness are passed in as values, and maps are ordered. Pure code does not log: it
+//! produces records, which the host prints.
 pub mod cluster;
 pub mod config;
 pub mod consensus;
