@@ -1,12 +1,13 @@
-//! Chart → Mermaid and Markdown.
+//! Renders a chart as Mermaid and Markdown.
 //!
-//! `statecharts/README.md` holds what this writes for the built-in charts; a test keeps it true.
-//! Edges between the same two states share one arrow when nothing but the trigger differs.
+//! `statecharts/README.md` contains the output for the built-in charts, and a test keeps it up to
+//! date. Transitions between the same two states share one arrow if they differ only in their
+//! trigger.
 use std::fmt::Write as _;
 
 use super::{Chart, Edge, Text};
 
-/// The chart as a Mermaid state diagram.
+/// Renders the chart as a Mermaid state diagram.
 pub fn mermaid(chart: &Chart) -> String {
     let mut out = String::from("stateDiagram-v2\n");
     level(chart, None, 1, &mut out);
@@ -17,7 +18,7 @@ pub fn mermaid(chart: &Chart) -> String {
     out
 }
 
-/// The chart's drawing and its vocabulary as one section of Markdown.
+/// Renders the chart's diagram and vocabulary as one Markdown section.
 pub fn section(chart: &Chart) -> String {
     let mut out = format!("## {}\n\n{}\n\n", chart.id, chart.description);
     let _ = write!(out, "```mermaid\n{}```\n\n", mermaid(chart));
@@ -54,7 +55,7 @@ fn words(out: &mut String, chart: &Chart, (kind, words): (&str, &[Text])) {
     out.push('\n');
 }
 
-/// The states with this parent, each with what is inside, then their edges.
+/// Writes the states with this parent, each with its children, followed by their transitions.
 fn level(chart: &Chart, parent: Option<usize>, depth: usize, out: &mut String) {
     let indent = "    ".repeat(depth);
     let initial = parent.map_or(Some(chart.initial), |state| chart.states[state].initial);
@@ -95,7 +96,8 @@ fn arrows(chart: &Chart, state: usize, indent: &str, out: &mut String) {
     }
 }
 
-/// Only a trigger: such arrows may be joined.
+/// Returns true if the transition has a target but no guard or actions, so that its arrow can be
+/// merged.
 fn plain(edge: &Edge) -> bool {
     edge.guard.is_none() && edge.actions.is_empty() && edge.target.is_some()
 }

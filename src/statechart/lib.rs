@@ -1,13 +1,16 @@
-//! Statecharts in general: the compiled table and its vocabulary; knows no flow.
+//! Generic statecharts: the compiled tables and their vocabulary. This module knows nothing about
+//! specific flows.
 //!
-//! A chart is read from JSON by [`source`], walked by [`step`], drawn by [`draw`]. The same
-//! [`Chart`] serves a chart compiled into the binary (`statecharts/build.rs` writes it out as a
-//! `static`) and one read from a file at run time, so the walker can be tried on random charts.
-//! `statecharts/build.rs` includes this directory by path: nothing here may use the rest of Surus.
+//! A chart is parsed from JSON by [`source`], executed by [`step`] and rendered by [`draw`]. The
+//! same [`Chart`] type represents a chart that is compiled into the binary (`statecharts/build.rs`
+//! emits it as a `static`) and one that is read from a file at run time, so the interpreter can be
+//! tested on random charts. `statecharts/build.rs` includes this directory by path, so nothing here
+//! may use the rest of Surus.
 //!
-//! Invariant: a `Chart` that came from [`Chart::parse`] has no hole: every target exists, work has
-//! an end, decisions have an answer. Absent on purpose: parallel regions (one machine per flow),
-//! history (the journal), entry and exit actions (work belongs to states).
+//! Invariant: a `Chart` returned by [`Chart::parse`] is complete. Every target exists, the
+//! completion of every activity is handled, and every decision has an outcome. Deliberately
+//! unsupported are parallel regions (each flow has one machine), history states (the journal serves
+//! that purpose), and entry and exit actions (activities belong to states).
 pub mod draw;
 pub mod source;
 pub mod step;
@@ -21,27 +24,27 @@ use serde::de::DeserializeOwned;
 
 pub use source::Fault;
 
-/// Text that is part of the binary or was read from a file.
+/// Text that is compiled into the binary or was read from a file.
 pub type Text = Cow<'static, str>;
 
-/// A sequence that is part of the binary or was read from a file.
+/// A sequence that is compiled into the binary or was read from a file.
 pub type Rows<T> = Cow<'static, [T]>;
 
-/// One statechart as tables. States, events and so on are known by their index in these tables.
+/// A statechart as tables. States, events and so on are identified by their index in these tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chart {
-    /// The chart's name, and its flow's: `replica_build`.
+    /// The name of the chart and of its flow, such as `replica_build`.
     pub id: Text,
-    /// One sentence about the flow; may be empty.
+    /// A one-sentence description of the flow. May be empty.
     pub description: Text,
-    /// Changes whenever the chart does, descriptions included; its layout in the file and its
-    /// `meta` do not count. Written into every record.
+    /// A hash that changes whenever the chart or its descriptions change. It ignores the file's
+    /// layout and `meta`. It is written into every record.
     pub fingerprint: u64,
-    /// Index of the state entered first; it may be a compound state.
+    /// Index of the initial state, which may be a compound state.
     pub initial: usize,
-    /// In document order, parents before their children.
+    /// The states in document order, with parents before their children.
     pub states: Rows<StateRow>,
-    /// In document order within one state.
+    /// The transitions, in document order within each state.
     pub edges: Rows<Edge>,
     /// Names of the events.
     pub events: Rows<Text>,
@@ -49,102 +52,103 @@ pub struct Chart {
     pub guards: Rows<Text>,
     /// Names of the actions.
     pub actions: Rows<Text>,
-    /// Names of the activities, the work of states.
+    /// Names of the activities that states run.
     pub activities: Rows<Text>,
     /// Names of the delays.
     pub delays: Rows<Text>,
-    /// A sentence for every name of the five rows above; see [`Chart::vocabulary_faults`].
+    /// A description of every name in the five tables above. See [`Chart::vocabulary_faults`].
     pub vocabulary: Rows<(Text, Text)>,
 }
 
 /// One state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateRow {
-    /// Unique in the chart.
+    /// The state's name, which is unique in the chart.
     pub name: Text,
-    /// One sentence about the state; may be empty.
+    /// A one-sentence description of the state. May be empty.
     pub description: Text,
-    /// Index of the state around this one; `None`: it is at the top.
+    /// Index of the parent state, or `None` for a top-level state.
     pub parent: Option<usize>,
-    /// Index of the child entered first; `None` unless this is a compound state.
+    /// Index of the initial child, or `None` unless this is a compound state.
     pub initial: Option<usize>,
-    /// The flow ends here.
+    /// Whether the flow finishes in this state.
     pub is_final: bool,
-    /// A final state that is tagged `failure`.
+    /// Whether this is a final state that is tagged `failure`.
     pub is_failure: bool,
-    /// Index of the work that runs in this state; `None`: it rests.
+    /// Index of the activity that runs in this state, or `None` if the state is idle.
     pub activity: Option<usize>,
 }
 
-/// One edge. Without a target it changes knowledge only, and the state's work goes on.
+/// A transition. Without a target it only updates knowledge, and the state's activity continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edge {
-    /// Index of the state that it leaves.
+    /// Index of the source state.
     pub source: usize,
-    /// The trigger that it is for.
+    /// The trigger that fires the transition.
     pub trigger: Trigger,
-    /// Index of its condition; `None`: it is always allowed.
+    /// Index of the guard, or `None` if the transition is unconditional.
     pub guard: Option<usize>,
-    /// Index of the state that it leads to; `None`: the machine stays.
+    /// Index of the target state, or `None` if the machine stays in its state.
     pub target: Option<usize>,
-    /// Indices of its actions, in their order.
+    /// Indices of the actions, in execution order.
     pub actions: Rows<usize>,
-    /// One sentence about the edge; `None`: the names say it all.
+    /// A one-sentence description of the transition, or `None` if the names are self-explanatory.
     pub description: Option<Text>,
 }
 
-/// The trigger of an edge.
+/// The trigger of a transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trigger {
-    /// The event of this index.
+    /// The event with this index.
     Event(usize),
-    /// The state's work ended well.
+    /// The state's activity succeeded.
     Done,
-    /// The state's work failed.
+    /// The state's activity failed.
     Error,
-    /// The delay of this index is over; it began on arrival.
+    /// The delay with this index has elapsed since the state was entered.
     After(usize),
-    /// At once: the state is a decision.
+    /// Fires immediately. The state is a decision.
     Always,
 }
 
 impl Chart {
-    /// Reads a chart from its JSON; every reason to refuse it comes back at once.
+    /// Parses a chart from JSON.
     ///
     /// # Errors
-    /// All faults found, each a sentence that names the state it is about.
+    /// Returns all validation errors together. Each names the state that it concerns.
     pub fn parse(json: &str) -> Result<Chart, Vec<Fault>> {
         source::parse(json)
     }
 
-    /// Reads a chart in the format of Surus 0.1.0, which has no `tags`. A final state is a failure
-    /// if it is named `failed`. Returns `None` if the chart has tags or is not sound.
+    /// Parses a chart in the format of Surus 0.1.0, which has no `tags`. A final state is a failure
+    /// if it is named `failed`. Returns `None` if the chart has tags or is invalid.
     #[doc(hidden)]
     pub fn parse_untagged(json: &str) -> Option<Chart> {
         source::parse_untagged(json)
     }
 
-    /// The index of the state of this name.
+    /// Returns the index of the state with this name.
     pub fn state(&self, name: &str) -> Option<usize> {
         self.states.iter().position(|row| row.name == name)
     }
 
-    /// The edges that leave this state itself (not those of the states around it).
+    /// Returns the transitions defined on this state itself, excluding those of its ancestors.
     pub fn edges_of(&self, state: usize) -> impl Iterator<Item = &Edge> {
         self.edges.iter().filter(move |edge| edge.source == state)
     }
 
-    /// The state and all states around it, the innermost first.
+    /// Returns the state and all its ancestors, innermost first.
     pub fn ancestry(&self, state: usize) -> impl Iterator<Item = usize> + '_ {
         std::iter::successors(Some(state), |&at| self.states[at].parent)
     }
 
-    /// The state in which an entry into this one ends: its first child, and so on down.
+    /// Returns the leaf state that is reached by entering this state and following the initial
+    /// children.
     pub fn leaf(&self, state: usize) -> usize {
         std::iter::successors(Some(state), |&at| self.states[at].initial).last().unwrap_or(state)
     }
 
-    /// The delays that run in this state; those of surrounding states do not exist.
+    /// Returns the delays that run in this state. Ancestor states have no delays.
     pub fn delays_of(&self, state: usize) -> impl Iterator<Item = usize> + '_ {
         let mut seen = Vec::new();
         self.edges_of(state).filter_map(move |edge| match edge.trigger {
@@ -156,7 +160,7 @@ impl Chart {
         })
     }
 
-    /// The events that could move a machine in this state, those of surrounding states included.
+    /// Returns the events that this state or its ancestors handle.
     pub fn events_of(&self, state: usize) -> Vec<usize> {
         let mut events = Vec::new();
         for edge in self.ancestry(state).flat_map(|at| self.edges_of(at)) {
@@ -169,13 +173,13 @@ impl Chart {
         events
     }
 
-    /// The meaning of this name of an event, a guard, an action, an activity or a delay.
+    /// Returns the description of an event, guard, action, activity or delay.
     pub fn sentence(&self, name: &str) -> Option<&str> {
         self.vocabulary.iter().find(|(known, _)| known == name).map(|(_, sentence)| &**sentence)
     }
 
-    /// Names without a sentence and sentences without a name. The charts of the binary have none:
-    /// their build fails on the first.
+    /// Returns an error for each name without a description and each description of an unused name.
+    /// Built-in charts have none, because any such error fails the build.
     pub fn vocabulary_faults(&self) -> Vec<Fault> {
         let kinds = [
             ("event", &self.events),
@@ -199,7 +203,7 @@ impl Chart {
         missing.chain(unused).map(|problem| Fault { state: None, problem }).collect()
     }
 
-    /// The trigger in words: `leader_lost`, `done`, `error`, `after copy_timeout`.
+    /// Formats a trigger, for example as `leader_lost`, `done`, `error` or `after copy_timeout`.
     pub fn trigger_text(&self, trigger: Trigger) -> String {
         match trigger {
             Trigger::Event(event) => self.events[event].to_string(),
@@ -211,32 +215,34 @@ impl Chart {
     }
 }
 
-/// A name of a chart's vocabulary, as the enums that `statecharts/build.rs` writes have it.
+/// A name in a chart's vocabulary. The enums that `statecharts/build.rs` generates implement this
+/// trait.
 pub trait Name:
     Copy + Debug + Display + Eq + Ord + Hash + Serialize + DeserializeOwned + Send + Sync + 'static
 {
     /// Every name with its text, in the chart's order.
     const ALL: &'static [(Self, &'static str)];
 
-    /// The index in the chart's table.
+    /// Returns the index in the chart's table.
     fn index(self) -> usize {
         Self::ALL.iter().position(|&(name, _)| name == self).expect("ALL lists every name")
     }
 
-    /// The name as the chart writes it.
+    /// Returns the name as it is written in the chart.
     fn text(self) -> &'static str {
         Self::ALL[self.index()].1
     }
 
-    /// The name at this index of the chart's table.
+    /// Returns the name at this index of the chart's table.
     ///
     /// # Panics
-    /// When the chart has no such index: the table and the enums come from one file.
+    /// Panics if the index is out of range. The table and the enums are generated from the same
+    /// file, so they always agree.
     fn at(index: usize) -> Self {
         Self::ALL[index].0
     }
 
-    /// The name written like this, if the chart has it.
+    /// Returns the name with this text, if the chart has one.
     fn from_text(text: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, written)| *written == text).map(|&(name, _)| name)
     }
@@ -250,15 +256,15 @@ pub trait Names: Copy + Debug + Send + Sync + 'static {
     type Action: Name;
     type Activity: Name;
     type Delay: Name;
-    /// The table the names point into.
+    /// The chart whose tables the names index.
     const CHART: &'static Chart;
 }
 
-/// The meaning of a chart's guards and actions to a flow's value.
+/// Implements a chart's guards and actions for a flow.
 pub trait Implementation<N: Names, I> {
-    /// Is the condition true, given the flow's knowledge and this input?
+    /// Evaluates the guard against the flow's knowledge and this input.
     fn allows(&self, guard: N::Guard, input: &I) -> bool;
 
-    /// Changes the flow's knowledge, and nothing else.
+    /// Performs the action, which may change only the flow's knowledge.
     fn apply(&mut self, action: N::Action, input: &I);
 }

@@ -1,14 +1,13 @@
-//! The accepted JSON, and every reason to refuse it.
+//! Parses and validates the JSON form of a chart.
 //!
-//! The form is a strict subset of XState v5, so a chart also opens in XState's viewers:
-//! `id description initial states meta{vocabulary}` at the top; `description type:final tags
-//! initial states on after always invoke{src,onDone,onError}` in a state;
-//! `target guard actions description` on an edge. A target is a sibling (`copying`), a child of the
-//! edge's own state (`.copying`) or a full path (`#replica_build.building.copying`), as XState
-//! resolves them.
+//! The format is a strict subset of XState v5, so a chart also opens in XState's viewers. The top
+//! level has `id description initial states meta{vocabulary}`. A state has `description type:final
+//! tags initial states on after always invoke{src,onDone,onError}`. A transition has `target guard
+//! actions description`. As in XState, a target is a sibling (`copying`), a child of the source
+//! state (`.copying`) or a full path (`#replica_build.building.copying`).
 //!
-//! All faults are reported at once, each as a sentence about one state. `build.rs` uses this file
-//! too: a broken chart does not compile. The checks themselves are in [`check`].
+//! All validation errors are reported together, each about one state. `build.rs` uses this module
+//! too, so an invalid chart fails the build. The structural checks are in [`check`].
 mod check;
 mod edges;
 mod form;
@@ -19,12 +18,12 @@ use std::fmt;
 use super::{Chart, StateRow, Text};
 use form::{ChartForm, StateForm};
 
-/// One reason to refuse a chart.
+/// A validation error in a chart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The state it is about; `None` for the chart as a whole.
+    /// The state that the error concerns, or `None` for the chart as a whole.
     pub state: Option<String>,
-    /// The fault and its remedy, as a sentence without its full stop.
+    /// The error and its remedy, without a final period.
     pub problem: String,
 }
 
@@ -88,8 +87,8 @@ fn build(form: &ChartForm, json: &str) -> Result<Chart, Vec<Fault>> {
     if faults.is_empty() { Ok(chart) } else { Err(faults) }
 }
 
-/// FNV-1a over the chart without its layout and its `meta`. It distinguishes charts, and protects
-/// nothing.
+/// Computes FNV-1a over the chart, ignoring its layout and `meta`. The hash only distinguishes
+/// charts and provides no security.
 fn fingerprint(json: &str) -> u64 {
     let mut value: serde_json::Value = serde_json::from_str(json).unwrap_or_default();
     value.as_object_mut().map(|chart| chart.shift_remove("meta"));
@@ -102,7 +101,7 @@ fn owned((name, sentence): &(String, String)) -> (Text, Text) {
     (Cow::Owned(name.clone()), Cow::Owned(sentence.clone()))
 }
 
-/// Turns forms into tables, and collects the faults.
+/// Converts the parsed JSON to tables and collects the validation errors.
 struct Reader {
     chart: Chart,
     faults: Vec<Fault>,
@@ -135,7 +134,7 @@ impl Reader {
         reader
     }
 
-    /// First pass: rows for all states, parents before children.
+    /// First pass: adds a row for every state, parents before children.
     fn states(&mut self, forms: &form::Ordered<StateForm>, parent: Option<usize>) {
         for (name, form) in &forms.0 {
             let place = self.state(name, form, parent);
@@ -174,7 +173,8 @@ impl Reader {
         self.chart.states.len() - 1
     }
 
-    /// The outcome of a flow is data of the chart: each final state is tagged with it.
+    /// Validates a state's tags. The outcome of a flow is part of the chart, so every final state
+    /// must be tagged with it.
     fn tags(&mut self, name: &str, form: &StateForm) {
         let tags: Vec<&str> = form.tags.iter().map(String::as_str).collect();
         match (form.kind.is_some(), &tags[..]) {
@@ -219,7 +219,7 @@ impl Reader {
         self.chart.state(initial)
     }
 
-    /// The index of a name in its table, to which a new name is added.
+    /// Returns the index of a name in its table, adding the name if it is new.
     fn word(
         &mut self,
         state: Option<&str>,
@@ -236,7 +236,8 @@ impl Reader {
         words.len() - 1
     }
 
-    /// Names become Rust's names and back, so only one spelling is possible.
+    /// Checks that a name is snake_case. Names are converted to Rust identifiers and back, so only
+    /// one spelling is allowed.
     fn spelled(&mut self, state: Option<&str>, what: &str, name: &str) {
         let segment = |part: &str| {
             part.starts_with(|first: char| first.is_ascii_lowercase())

@@ -1,43 +1,48 @@
-//! The one function that walks a chart.
+//! The chart interpreter.
 //!
-//! SCXML's algorithm for the subset we have: the innermost state's edges come first, within a state
-//! document order decides, the first edge whose guard allows it is taken; then edges without a
-//! trigger (`always`) are followed until the machine rests. An edge with a target always arrives
-//! anew, also in the present state: work starts again. An edge without one changes knowledge only.
+//! It implements SCXML's algorithm for the supported subset. Transitions of the innermost state are
+//! tried first, in document order within each state, and the first one whose guard holds is taken.
+//! Eventless transitions (`always`) are then followed until the machine is stable. A transition
+//! with a target always re-enters it, even if it is the current state, which restarts the activity.
+//! A transition without a target only updates knowledge.
 //!
-//! Absent on purpose: effects. The walker reports where it went; the machine derives what follows.
+//! The interpreter deliberately produces no effects. It reports the path that it took, and the
+//! machine derives the effects from that.
 use super::{Chart, Trigger};
 
-/// The meaning of a chart's names to the walker: guards are questions, actions change knowledge.
+/// Gives meaning to a chart's names: evaluates its guards and performs its actions, which update
+/// knowledge.
 pub trait Interpreter {
-    /// Is the guard at this index of the chart's table true now?
+    /// Evaluates the guard at this index of the chart's table.
     fn allows(&mut self, guard: usize) -> bool;
 
-    /// Carries out the action at this index of the chart's table.
+    /// Performs the action at this index of the chart's table.
     fn apply(&mut self, action: usize);
 }
 
-/// A walk from one resting state to the next.
+/// The path from one stable state to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Walk {
-    /// The edges taken, in order, by their index in the chart's table.
+    /// Indices of the transitions taken, in order.
     pub edges: Vec<usize>,
-    /// Index of the state in which the machine rests now.
+    /// Index of the resulting state.
     pub state: usize,
-    /// A state was entered (perhaps the one before): work starts anew.
+    /// Whether a state was entered, possibly the same one as before. If so, its activity starts
+    /// again.
     pub arrived: bool,
-    /// The states left, the innermost first, and entered, the outermost first, in their order.
+    /// The states exited (innermost first) and entered (outermost first), in order.
     pub trace: Vec<Crossing>,
 }
 
-/// A state's border that was crossed on the way, with the index of the state.
+/// An exit from or entry into the state with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crossing {
     Left(usize),
     Entered(usize),
 }
 
-/// Enters the chart at its initial state and follows `always` edges until the machine rests.
+/// Enters the chart at its initial state and follows `always` transitions until the machine is
+/// stable.
 pub fn enter(chart: &Chart, mind: &mut impl Interpreter) -> Walk {
     let mut walk = Walk { edges: vec![], state: chart.initial, arrived: true, trace: vec![] };
     walk.descend(chart, chart.initial, None);
@@ -45,8 +50,8 @@ pub fn enter(chart: &Chart, mind: &mut impl Interpreter) -> Walk {
     walk
 }
 
-/// The walk that the trigger starts in this state; `None` when no edge is for it or no guard allows
-/// one.
+/// Applies a trigger in this state and returns the path taken. Returns `None` if no transition
+/// matches the trigger or no guard holds.
 pub fn step(
     chart: &Chart,
     state: usize,
@@ -62,7 +67,8 @@ pub fn step(
     Some(walk)
 }
 
-/// The first allowed edge, from the innermost state outwards, in document order within each.
+/// Returns the first enabled transition, searching from the innermost state outwards and in
+/// document order within each state.
 fn choose(
     chart: &Chart,
     state: usize,
@@ -94,7 +100,7 @@ impl Walk {
         }
     }
 
-    /// Enters `target` and its first children, from below the state `around`.
+    /// Enters `target` and its initial descendants, starting below the given ancestor.
     fn descend(&mut self, chart: &Chart, target: usize, around: Option<usize>) {
         self.state = chart.leaf(target);
         let inwards: Vec<_> =
@@ -102,8 +108,8 @@ impl Walk {
         self.trace.extend(inwards.into_iter().rev().map(Crossing::Entered));
     }
 
-    /// Follows decisions until the machine rests. `source` refuses charts in which this could go on
-    /// for ever.
+    /// Follows decisions until the machine is stable. `source` rejects charts in which this could
+    /// loop forever.
     fn settle(&mut self, chart: &Chart, mind: &mut impl Interpreter) {
         for _ in 0..=chart.states.len() {
             let Some(edge) = choose(chart, self.state, Trigger::Always, mind) else { return };
@@ -113,10 +119,11 @@ impl Walk {
     }
 }
 
-/// The innermost state that contains both, and is left by neither.
+/// Returns the innermost state that contains both source and target and is not exited by the
+/// transition.
 ///
-/// An edge from a compound state into itself stays inside it; an edge from a state to itself, or
-/// out of a state to one around it, leaves the state it names.
+/// A transition from a compound state to one of its descendants does not exit the compound state. A
+/// transition from a state to itself or to one of its ancestors exits the target state.
 fn around_both(chart: &Chart, source: usize, target: usize) -> Option<usize> {
     chart
         .ancestry(source)

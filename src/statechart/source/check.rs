@@ -1,11 +1,11 @@
-//! The holes a chart may not have, looked for in the finished table.
+//! Structural checks on a compiled chart.
 //!
-//! Each check is a question about one state. What they protect: a machine never stands still with
-//! nothing running and nothing awaited (safety promise P5), and no edge is there for show.
+//! Each check examines one state. Together they ensure that a machine never stalls with nothing
+//! running and nothing to wait for (promise P5), and that no transition is dead.
 use super::super::{Chart, Trigger};
 use super::Fault;
 
-/// Runs every check on a table whose words and targets are right.
+/// Runs every check on a chart whose names and targets are valid.
 pub fn all(chart: &Chart, faults: &mut Vec<Fault>) {
     let reached = reached(chart);
     for (state, row) in chart.states.iter().enumerate() {
@@ -24,7 +24,8 @@ pub fn all(chart: &Chart, faults: &mut Vec<Fault>) {
     }
 }
 
-/// A compound state neither works nor waits: its children do. A final state does nothing at all.
+/// Checks that a compound state has no activity, delay or decision, which belong in its children,
+/// and that a final state has nothing at all.
 fn compound(chart: &Chart, state: usize) -> Option<String> {
     let row = &chart.states[state];
     let busy = row.activity.is_some()
@@ -44,7 +45,7 @@ fn compound(chart: &Chart, state: usize) -> Option<String> {
     None
 }
 
-/// A state that is not final has an edge to another one, its own or that of a state around it.
+/// Checks that a non-final state or one of its ancestors has a transition to another state.
 fn resting_for_ever(chart: &Chart, state: usize) -> Option<String> {
     let row = &chart.states[state];
     let leaves =
@@ -53,7 +54,8 @@ fn resting_for_ever(chart: &Chart, state: usize) -> Option<String> {
         .then(|| "no way out: add an edge to another state or `\"type\": \"final\"`".into())
 }
 
-/// A decision is left at once: whatever else it has can never happen.
+/// Checks that a decision state has nothing else. It is left immediately, so nothing else could
+/// ever happen.
 fn decision(chart: &Chart, state: usize) -> Option<String> {
     let decides = |trigger| trigger == Trigger::Always;
     let mixed = chart.edges_of(state).any(|edge| decides(edge.trigger))
@@ -62,7 +64,8 @@ fn decision(chart: &Chart, state: usize) -> Option<String> {
     mixed.then(|| "has `always`, so its `on`, `after` and `invoke` can never happen".into())
 }
 
-/// Work ends: by an answer, or by a timeout. Only a child flow keeps its own time.
+/// Checks that an activity has a timeout. Only a child flow is exempt, because it manages its
+/// timeouts itself.
 fn work(chart: &Chart, state: usize) -> Option<String> {
     let activity = &chart.activities[chart.states[state].activity?];
     let child_flow = activity.starts_with("run_") && activity.ends_with("_flow");
@@ -81,7 +84,7 @@ fn no_way_in(chart: &Chart, state: usize, reached: &[bool]) -> Option<String> {
     (!entered).then(|| "no way in: no edge that can be reached leads here".into())
 }
 
-/// The states that a machine can rest in or pass through, guards taken as possibly true.
+/// Returns the leaf states that a machine can reach, assuming that every guard can be true.
 fn reached(chart: &Chart) -> Vec<bool> {
     let mut reached = vec![false; chart.states.len()];
     let mut todo = vec![chart.leaf(chart.initial)];
@@ -94,7 +97,7 @@ fn reached(chart: &Chart) -> Vec<bool> {
     reached
 }
 
-/// Decisions that lead back to themselves could go on for ever.
+/// Detects cycles of decisions, which could loop forever.
 fn circle(chart: &Chart, state: usize) -> Option<String> {
     let next = |at: usize| {
         let decisions = chart.edges_of(at).filter(|edge| edge.trigger == Trigger::Always);
@@ -113,7 +116,7 @@ fn circle(chart: &Chart, state: usize) -> Option<String> {
     None
 }
 
-/// Edges that an earlier one of the same state and trigger always precedes.
+/// Finds transitions that are shadowed by an earlier transition with the same state and trigger.
 fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
     let edges: Vec<_> = chart.edges_of(state).collect();
     let shadowed = edges.iter().enumerate().filter(|(place, edge)| {
@@ -131,8 +134,8 @@ fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
         .collect()
 }
 
-/// Answers, delays and decisions that may find no edge, or an edge that leads nowhere (a delay may,
-/// while work goes on).
+/// Finds activity results, delays and decisions that may match no transition, or that match one
+/// without a target. A delay may lack a target while the state's activity continues.
 fn lost(chart: &Chart, state: usize) -> Vec<String> {
     let mut triggers: Vec<_> = chart.edges_of(state).map(|edge| edge.trigger).collect();
     if chart.states[state].activity.is_some() {
@@ -150,7 +153,7 @@ fn lost_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String>
     if edges().all(|edge| edge.guard.is_some()) {
         return Some(format!("{text} may match no edge and be lost: add a last one without guard"));
     }
-    // What a state works at goes on when its time is up, and its end is still awaited.
+    // The state's activity continues after the delay, and its result is still awaited.
     let works_on = matches!(trigger, Trigger::After(_)) && chart.states[state].activity.is_some();
     (!works_on && edges().any(|edge| edge.target.is_none())).then(|| {
         format!("{text} leads nowhere: nothing would be running and nothing awaited; add a target")

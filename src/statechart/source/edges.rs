@@ -1,4 +1,4 @@
-//! The second pass over the forms: all edges, now that every target can be known.
+//! Second pass over the parsed JSON: adds all transitions, now that every target state is known.
 use std::borrow::Cow;
 
 use super::super::{Edge, Trigger};

@@ -1,7 +1,7 @@
-//! The JSON's shape, before any of its content is checked.
+//! The structure of a chart's JSON, before its contents are validated.
 //!
-//! Own visitors instead of `untagged`, so that a stray key is named together with its line; own
-//! maps, so that order and repeated keys are kept.
+//! Custom visitors are used instead of `untagged`, so that an unknown key is reported with its line
+//! number. A custom map type preserves key order and duplicate keys.
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -15,13 +15,13 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 pub struct ChartForm {
     /// The chart's name.
     pub id: String,
-    /// One sentence about the flow.
+    /// A one-sentence description of the flow.
     pub description: Option<String>,
-    /// Name of the state entered first.
+    /// Name of the initial state.
     pub initial: String,
-    /// The states at the top.
+    /// The top-level states.
     pub states: Ordered<StateForm>,
-    /// Data beside the chart proper.
+    /// Metadata that is not part of the state machine.
     #[serde(default)]
     pub meta: MetaForm,
 }
@@ -30,36 +30,36 @@ pub struct ChartForm {
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct MetaForm {
-    /// A sentence for every name.
+    /// A description of every name.
     #[serde(default)]
     pub vocabulary: Ordered<String>,
 }
 
-/// One state, with those inside it.
+/// A state with its children.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StateForm {
-    /// One sentence about the state.
+    /// A one-sentence description of the state.
     pub description: Option<String>,
     /// `"type": "final"`, or absent.
     #[serde(rename = "type")]
     pub kind: Option<Kind>,
-    /// `success` or `failure`, of a final state.
+    /// `success` or `failure`, for a final state.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// Name of the child entered first; a compound state has one.
+    /// Name of the initial child. Required for a compound state.
     pub initial: Option<String>,
-    /// The states inside this one.
+    /// The child states.
     pub states: Option<Ordered<StateForm>>,
-    /// Edges by the name of their event.
+    /// Transitions by event name.
     #[serde(default)]
     pub on: Ordered<Edges>,
-    /// Edges by the name of their delay.
+    /// Transitions by delay name.
     #[serde(default)]
     pub after: Ordered<Edges>,
-    /// Edges of a decision, tried at once.
+    /// The transitions of a decision, which are evaluated immediately.
     pub always: Option<Edges>,
-    /// The state's work.
+    /// The state's activity.
     pub invoke: Option<InvokeForm>,
 }
 
@@ -70,36 +70,36 @@ pub enum Kind {
     Final,
 }
 
-/// XState's `invoke`: a state's work, and the edges at its end.
+/// XState's `invoke`: a state's activity and the transitions for its completion.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InvokeForm {
     /// Name of the activity.
     pub src: String,
-    /// Edges for its success.
+    /// Transitions for a successful activity.
     #[serde(rename = "onDone")]
     pub on_done: Option<Edges>,
-    /// Edges for its failure.
+    /// Transitions for a failed activity.
     #[serde(rename = "onError")]
     pub on_error: Option<Edges>,
 }
 
-/// One edge.
+/// One transition.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EdgeForm {
-    /// The target as written; absent: the machine stays.
+    /// The target as written. If it is absent, the machine stays in its state.
     pub target: Option<String>,
-    /// Name of the condition.
+    /// Name of the guard.
     pub guard: Option<String>,
-    /// Names of the actions, in their order.
+    /// Names of the actions, in execution order.
     #[serde(default)]
     pub actions: Vec<String>,
-    /// One sentence about the edge.
+    /// A one-sentence description of the transition.
     pub description: Option<String>,
 }
 
-/// One edge or several: `"copying"`, `{ … }` or `[ … ]`.
+/// One or more transitions: `"copying"`, `{ … }` or `[ … ]`.
 pub struct Edges(pub Vec<EdgeForm>);
 
 impl<'de> Deserialize<'de> for Edges {
@@ -135,7 +135,7 @@ impl<'de> Visitor<'de> for EdgesVisitor {
     }
 }
 
-/// A JSON object in the file's order, repeated keys included.
+/// A JSON object that preserves the file's key order and duplicate keys.
 pub struct Ordered<T>(pub Vec<(String, T)>);
 
 impl<T> Default for Ordered<T> {
