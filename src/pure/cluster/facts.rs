@@ -1,4 +1,5 @@
-//! A node's description of itself to the others: soft state, gossip, never a log entry.
+//! The facts that a node reports about itself. They are soft state that is sent by gossip and never
+//! stored in the Raft log.
 mod data_directory;
 pub mod poll_sequence;
 pub mod sql;
@@ -17,106 +18,117 @@ use sql::{SqlFacts, SqlFailure};
 
 pub use data_directory::DataDirectory;
 
-/// One node's latest description of itself. The receiver notes the time at which it arrived.
+/// A node's latest report about itself. The receiver records its arrival time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Facts {
-    /// The sender's id in Raft.
+    /// The sender's Raft ID.
     pub raft_id: RaftId,
     /// The sender's configured `name`.
     pub name: String,
-    /// Number of this description: grows with every one that the sender makes, 0 before the first.
+    /// Sequence number, which increases with every report from the sender. 0 before the first
+    /// report.
     pub serial: u64,
-    /// The arbiter's round of questions that this answers; 0: none.
+    /// The arbiter's polling round that this report responds to, or 0 if there is none.
     pub round: u64,
-    /// False for a witness: a node without PostgreSQL.
+    /// False for a witness, which is a node without PostgreSQL.
     pub has_postgres: bool,
-    /// Patroni's state of this PostgreSQL.
+    /// The PostgreSQL state, as in Patroni.
     pub state: PgState,
-    /// Its role, by its last answer, start or stop; [`Role::Uninitialized`] before the first.
+    /// The server's role as of its last response, start or stop. [`Role::Uninitialized`] before any
+    /// of those.
     pub role: Role,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running in this data directory.
     pub postmaster_alive: bool,
-    /// Content of the data directory.
+    /// The contents of the data directory.
     pub data: DataDirectory,
-    /// Number of the copy that lies there; 0: it has none.
+    /// The copy ID of the data directory, or 0 if it has none.
     #[serde(default)]
     pub copy: CopyId,
-    /// Answer of the monitoring query; `None` while PostgreSQL does not answer.
+    /// The result of the monitoring query, or `None` while PostgreSQL does not respond.
     pub sql: Option<SqlFacts>,
-    /// The reason why a PostgreSQL that accepts connections gave no answer; `None`: there is none.
+    /// Why the monitoring query failed although PostgreSQL accepts connections, or `None` if that
+    /// is not the case.
     #[serde(default)]
     pub sql_failure: Option<SqlFailure>,
-    /// Patroni's `proxy_url`: a connection pool beside this PostgreSQL; `None`: there is none.
+    /// Patroni's `proxy_url`: the connection pooler in front of this PostgreSQL, if there is one.
     #[serde(default)]
     pub proxy_url: Option<String>,
-    /// Tags that are in force (`nofailover`, `failover_priority`, `clonefrom`, …).
+    /// The effective tags (`nofailover`, `failover_priority`, `clonefrom`, …).
     pub tags: Tags,
-    /// Settings that wait for a restart: name → old and new value.
+    /// Settings that are pending a restart, by name, with their old and new values.
     pub pending_restart: Map<String, Value>,
-    /// The watchdog is required and cannot be used.
+    /// Whether the watchdog is required but unusable.
     pub watchdog_failed: bool,
-    /// The ttl in ms of the `bootstrap` section; `None`: this node cannot create a cluster.
+    /// The ttl of the `bootstrap` section in ms, or `None` if this node cannot create a cluster.
     pub bootstrap_ttl_ms: Option<u64>,
-    /// By this node's file the cluster begins as a standby of another one.
+    /// Whether this node's configuration creates the cluster as a standby cluster.
     #[serde(default)]
     pub begins_as_standby: bool,
-    /// The state of the flow `node`, for people; decisions go by `phase`.
+    /// The state of the `node` flow, for display only. Decisions use `phase`.
     pub node_state: String,
-    /// The node's activity, as far as others decide by it.
+    /// The node's activity, as far as it affects the decisions of other nodes.
     #[serde(default)]
     pub phase: Phase,
-    /// The HA cycle's one sentence, for people.
+    /// The status message of the last HA loop iteration, for display only.
     pub sentence: String,
-    /// Progress of the replica build; `None`: none is under way.
+    /// Progress of the replica build, or `None` if none is in progress.
     pub build: Option<Box<BuildProgress>>,
-    /// Progress of a restored cluster's recovery; `None`: none is under way.
+    /// Progress of a restored cluster's recovery, or `None` if none is in progress.
     #[serde(default)]
     pub recovery: Option<Box<RecoveryProgress>>,
-    /// True while the data restored by a bootstrap method is not a cluster yet.
+    /// Whether a bootstrap method has restored data that is not a cluster yet.
     #[serde(default)]
     pub restored: bool,
-    /// The last poll of the remote; `None` unless this node leads a standby cluster.
+    /// The last poll of the remote server, or `None` unless this node is a standby leader.
     #[serde(default)]
     pub remote: Option<Box<RemoteFacts>>,
-    /// Patroni's `scheduled_restart`: its time and conditions; `None`: none is scheduled.
+    /// Patroni's `scheduled_restart` with its time and conditions, or `None` if no restart is
+    /// scheduled.
     pub scheduled_restart: Option<Value>,
-    /// True from the beginning of an orderly stop.
+    /// Whether a clean shutdown of the daemon has started.
     pub leaving: bool,
-    /// The node acts as in a pause: it has applied the entry and, where it leads, its guard has no deadline.
+    /// Whether the pause is in effect on this node: it has applied the entry and, if it is the
+    /// leader, its guard has no deadline.
     #[serde(default)]
     pub paused: bool,
-    /// Wall clock, ISO 8601, at which its `pre_promote` failed; `None`: it did not within the last ttl.
+    /// Wall-clock time (ISO 8601) at which `pre_promote` failed, or `None` if it did not fail
+    /// within the last ttl.
     #[serde(default)]
     pub pre_promote_failed: Option<String>,
-    /// A write to the disk under its data directory has been waiting for longer than the ttl.
+    /// Whether a write to the data directory's disk has been blocked for longer than the ttl.
     #[serde(default)]
     pub disk_hangs: bool,
-    /// A new client of its postmaster has been waiting for any answer for longer than the ttl.
+    /// Whether a new connection to the postmaster has had no response for longer than the ttl.
     #[serde(default)]
     pub postmaster_hangs: bool,
-    /// Number of permanent logical slots whose consumers could go on here.
+    /// Number of permanent logical slots whose consumers could continue on this node.
     #[serde(default)]
     pub logical_slots_ready: usize,
-    /// Index of the entry that ended the last lease whose leader this standby has stopped streaming from, by its
-    /// own decision; 0: none did. What it has confirmed to that leader is part of its position.
+    /// Index of the entry that ended the last lease whose holder this standby has deliberately
+    /// stopped streaming from, or 0 if there is none. Its position includes everything that it
+    /// confirmed to that leader.
     #[serde(default)]
     pub detached_at: u64,
-    /// The timeline that its last promotion was to begin, if that failed; 0: it did not.
+    /// The timeline of this member's last promotion if that promotion failed, otherwise 0.
     #[serde(default)]
     pub failed_timeline: u32,
-    /// How far it remembers the last leader to have been. The consensus fills it in.
+    /// The last leader's WAL position as this node remembers it. The consensus sets it.
     #[serde(default)]
     pub last_leader: LastLeader,
-    /// SHA-256 (hexadecimal) of the certificate that its REST interface made itself; `None`: it shows another, or none.
+    /// SHA-256 fingerprint (hexadecimal) of the REST API's self-signed certificate. `None` if it
+    /// presents another certificate or none.
     #[serde(default)]
     pub certificate: Option<String>,
-    /// Duration of the slowest durable write of its Raft log since its daemon started, in µs; 0: it is unknown.
+    /// Duration of the slowest durable Raft log write since the daemon started, in µs, or 0 if
+    /// unknown.
     #[serde(default)]
     pub log_write_us_max: u64,
-    /// Time in ms for which it had been in `node_state` when it sent this; 0 from an older version.
+    /// How long the node had been in `node_state` when it sent this report, in ms. 0 if it runs an
+    /// older version.
     #[serde(default)]
     pub phase_ms: Millis,
-    /// Sentences for the list of members: what it has dropped lately, and what it cannot do in a pause.
+    /// Notices for the member list: what the node has recently dropped, and what it cannot do
+    /// during a pause.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// True if the node has had no contact with a Raft majority for `ttl`. The consensus sets it.
@@ -127,13 +139,14 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Its PostgreSQL runs, and serves no client or only reads.
+    /// Returns true if PostgreSQL is running but serves no clients, or only reads, because its
+    /// postmaster or disk hangs.
     pub fn hangs(&self) -> bool {
         self.disk_hangs || self.postmaster_hangs
     }
 
-    /// Returns what remains of this report once it has expired: the identity of the member and of
-    /// its copy, and its tags. The member then counts as not running.
+    /// Returns what remains of this report once it has expired: the member's identity, its copy ID
+    /// and its tags. The member is then treated as not running.
     pub(crate) fn expired(&self) -> Facts {
         Facts {
             raft_id: self.raft_id,
@@ -145,7 +158,8 @@ impl Facts {
         }
     }
 
-    /// How far it is as the leader of this epoch; unknown while it does not write.
+    /// Returns the node's WAL position as the leader of this epoch. The position is unknown unless
+    /// the server is writable.
     pub fn as_leader(&self, epoch: u64) -> LastLeader {
         let writes = self.sql.as_ref().filter(|sql| !sql.in_recovery);
         let heard = |sql: &SqlFacts| (sql.timeline, sql.flush_lsn, sql.left);
@@ -154,19 +168,19 @@ impl Facts {
     }
 }
 
-/// A node's activity, as far as others decide by it.
+/// A node's activity, as far as it affects the decisions of other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// Nothing that others would have to know.
+    /// No activity that is relevant to other nodes.
     #[default]
     Idle,
     Initialising,
     Building,
-    /// The operator asked for a new copy; the old one is about to go.
+    /// The operator requested a reinitialize, and the old data is about to be removed.
     Rebuilding,
     Restarting,
-    /// Starts a primary that crashed.
+    /// Restarting a primary that crashed.
     Recovering,
     Promoting,
     Demoting,
@@ -177,7 +191,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Patroni's name of a task that forbids another one.
+    /// Returns Patroni's name for the task in progress, which prevents another task from starting.
     pub fn task(self) -> Option<&'static str> {
         Some(match self {
             Phase::Initialising => "bootstrap",
@@ -190,7 +204,7 @@ impl Phase {
         })
     }
 
-    /// PostgreSQL here is in service, as a primary or as a standby.
+    /// Returns true if PostgreSQL is in service on this node, as a primary or as a standby.
     pub fn serves(self) -> bool {
         matches!(self, Phase::Leading | Phase::LeadingStandby | Phase::Following)
     }
@@ -202,34 +216,37 @@ impl Phase {
 pub struct BuildProgress {
     /// Name of the method in `create_replica_methods`, or `basebackup`.
     pub method: String,
-    /// Place of the method, from 1.
+    /// Position of the method in the list, starting at 1.
     pub method_number: u32,
-    /// Number of methods that are tried in turn.
+    /// Number of methods that are tried in order.
     pub methods: u32,
-    /// The round of all methods, from 1.
+    /// Number of the current pass through all methods, starting at 1.
     pub attempt: u32,
-    /// Name of the member that is copied from; empty where the method needs none.
+    /// Name of the source member, or empty if the method needs none.
     pub source: String,
-    /// The step that is under way, in words.
+    /// A description of the current step.
     pub phase: String,
-    /// Bytes that are in the copy already.
+    /// Bytes copied so far.
     pub bytes_done: u64,
-    /// Size of the whole copy in bytes; 0 while it is unknown.
+    /// Total size in bytes, or 0 while it is unknown.
     pub bytes_total: u64,
-    /// Present speed; 0 while it is unknown.
+    /// Current throughput, or 0 while it is unknown.
     pub bytes_per_second: u64,
-    /// Estimated seconds until the copy is complete; `None` while the total or the speed is unknown.
+    /// Estimated seconds until completion, or `None` while the total size or the throughput is
+    /// unknown.
     pub eta_s: Option<u64>,
-    /// The last lines that the method printed, oldest first.
+    /// The last lines of the method's output, oldest first.
     pub last_lines: Vec<String>,
-    /// The last failure in one sentence; empty while nothing has failed.
+    /// The last error message, or empty if nothing has failed.
     pub problem: String,
-    /// Seconds until the next round of methods, or start on a copy that is there; `None`: neither is waited for.
+    /// Seconds until the next pass through the methods or the next attempt to start the copied
+    /// data. `None` if neither is pending.
     pub next_attempt_s: Option<u64>,
 }
 
 impl Facts {
-    /// `nofailover`, or a failover_priority of zero or less: never promoted.
+    /// Returns true if the member must never be promoted: it has `nofailover`, or a
+    /// `failover_priority` of zero or less.
     pub fn nofailover(&self) -> bool {
         self.tags.nofailover()
     }
@@ -238,8 +255,9 @@ impl Facts {
         self.tags.failover_priority()
     }
 
-    /// PostgreSQL runs and can commit, by its own answer; where it accepts connections but has no answer for us,
-    /// by its last one or its control file: a busy server and a changed password keep no client out.
+    /// Returns true if PostgreSQL is running and can commit, according to the monitoring query. If
+    /// the server accepts connections but the query fails, its last response or its control file
+    /// decides, because a busy server or a changed password does not lock out other clients.
     pub fn is_writable(&self) -> bool {
         let primary = match &self.sql {
             Some(sql) => !sql.in_recovery,
@@ -251,29 +269,30 @@ impl Facts {
     }
 }
 
-/// The result of one poll of the remote.
+/// The result of one poll of a standby cluster's remote server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RemoteFacts {
-    /// The remote that was polled, as `StandbyCluster::address` writes it.
+    /// The address that was polled, as formatted by `StandbyCluster::address`.
     pub address: String,
-    /// Version of the configuration that was in force then.
+    /// Version of the configuration that was in effect at the time.
     pub config_version: u64,
-    /// `host:port` that answered; of several the one that accepts writes. `None`: none answered.
+    /// The `host:port` that responded, preferring a writable host. `None` if no host responded.
     pub answered_by: Option<String>,
-    /// Decimal digits; empty while no host answers.
+    /// The system identifier in decimal, or empty if no host responded.
     pub system_identifier: String,
-    /// Its timeline; 0 while no host answers.
+    /// The remote timeline, or 0 if no host responded.
     pub timeline: u32,
-    /// End of its WAL; zero while no host answers.
+    /// The end of the remote WAL, or zero if no host responded.
     pub position: Lsn,
-    /// `server_version_num`; 0 while no host answers.
+    /// `server_version_num`, or 0 if no host responded.
     pub server_version: u32,
-    /// Out of recovery, so that a client could commit there; `None` while no host answers.
+    /// Whether the remote server is out of recovery, so that clients could commit there. `None` if
+    /// no host responded.
     pub accepts_writes: Option<bool>,
-    /// Faults, one sentence each; the first is the gravest.
+    /// Error messages, the most severe first.
     pub problems: Vec<String>,
-    /// Polls in a row that found our slot there in use by another server; counted up to
-    /// [`SLOT_LOOKS`](super::remote::SLOT_LOOKS).
+    /// Number of consecutive polls that found this cluster's slot on the remote in use by another
+    /// server, capped at [`SLOT_LOOKS`](super::remote::SLOT_LOOKS).
     #[serde(default)]
     pub slot_busy_looks: u8,
 }

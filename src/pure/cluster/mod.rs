@@ -1,4 +1,4 @@
-//! What Raft replicates, and the rules over it.
+//! The state that Raft replicates, and the rules that operate on it.
 pub mod facts;
 pub mod failover;
 pub mod membership;
@@ -7,11 +7,13 @@ pub mod standby;
 pub mod state;
 pub mod sync;
 
-/// Milliseconds on a node's own CLOCK_BOOTTIME; never compared across nodes without paying drift.
+/// Milliseconds on a node's local CLOCK_BOOTTIME. Never compared across nodes without allowing for
+/// clock drift.
 pub type Millis = u64;
 
-/// The deadline of a leader whose cluster is paused, 139 years after the boot: the latest that the guard's page can hold.
+/// The deadline of a leader whose cluster is paused. It is 139 years after boot, the latest time
+/// that the guard's page can hold.
 pub const NEVER: Millis = (1 << 42) - 1;
 
-/// A node's identity in Raft: drawn once per state directory, never used again.
+/// A node's Raft ID. It is generated once per state directory and never reused.
 pub type RaftId = u64;

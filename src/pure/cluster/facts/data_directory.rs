@@ -1,30 +1,32 @@
-//! What lies in a node's data directory.
+//! Describes the contents of a node's data directory.
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::wal::lsn::Lsn;
 
-/// Content of the data directory, as far as it shows without starting anything.
+/// The contents of the data directory, as far as they can be determined without starting
+/// PostgreSQL.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum DataDirectory {
     #[default]
     Unknown,
     Empty,
-    /// A copy that was never finished: only its own flow may touch it.
+    /// A base backup or restore that never completed. Only the flow that created it may touch it.
     Incomplete,
     Present {
-        /// Decimal digits: the identity of the cluster that it belongs to.
+        /// The system identifier of its cluster, in decimal.
         system_identifier: String,
         /// The timeline of `lsn`.
         timeline: u32,
-        /// Latest checkpoint, or the minimum recovery point where that is later.
+        /// The latest checkpoint, or the minimum recovery point if that is later.
         lsn: Lsn,
-        /// It ended outside recovery, and neither a signal file nor a backup label would start it in recovery.
+        /// Whether the server last ran outside recovery, and neither a signal file nor a backup
+        /// label would start it in recovery.
         was_primary: bool,
-        /// Stopped in an orderly way, as a primary or as a standby.
+        /// Whether the server was shut down cleanly, as a primary or as a standby.
         clean: bool,
     },
     Broken {
-        /// The fault, one sentence.
+        /// A description of the damage.
         problem: String,
     },
 }

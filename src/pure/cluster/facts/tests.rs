@@ -1,17 +1,17 @@
-//! What others decide by a node's description of itself.
+//! Tests what other nodes derive from a node's facts.
 use super::*;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Each description is made, sent and kept anew, and what needs more than a kilobyte is slow to get. 16 bytes count its
-/// owners.
+/// Every report is allocated, sent and stored separately, and allocations above one kilobyte are
+/// slow. The reference counts take 16 bytes.
 #[test]
 fn a_description_fits_into_a_kilobyte() {
     let bytes = size_of::<Facts>() + 16;
     assert!(bytes <= 1024, "{bytes}: put what is large and rare into a box");
 }
 
-/// Neither a password that was changed without Surus nor one slow answer takes the primary out of every load
-/// balancer.
+/// Neither a password that was changed outside Surus nor one slow response may remove the primary
+/// from all load balancers.
 #[test]
 fn a_primary_that_has_no_answer_only_for_us_is_writable() {
     let failure = SqlFailure { text: "FATAL: no (SQLSTATE 28P01)".into(), denied: true };
@@ -32,7 +32,7 @@ fn a_primary_that_has_no_answer_only_for_us_is_writable() {
     assert!(!facts.is_writable(), "it accepts no connections: it starts or stops");
 }
 
-/// Whoever orders a restart or a new copy meanwhile is told what is under way.
+/// A concurrent restart or reinitialize request is refused with the name of the task in progress.
 #[test]
 fn only_a_node_that_works_has_a_task() {
     for phase in [Phase::Idle, Phase::Leading, Phase::LeadingStandby, Phase::Following] {

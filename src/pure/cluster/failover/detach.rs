@@ -1,42 +1,47 @@
-//! Standbys leave a leader whose lease ended by time, where its commits wait for a quorum.
+//! Detaches standbys from a leader whose lease expired, when that leader uses quorum commit.
 //!
-//! Such a leader may only be suspended. When it goes on, its PostgreSQL acknowledges what its standbys
-//! confirm, until its guard has run. Where commits wait for every standby that the log names, the next
-//! leader is one of those, and confirms nothing more. With a quorum the others may be enough.
+//! Such a leader may only be suspended. When it resumes, its PostgreSQL acknowledges whatever its
+//! standbys confirm until its guard runs. If commits wait for every standby named in the Raft log,
+//! this is harmless, because the next leader is one of those standbys and confirms nothing further.
+//! With quorum commit, the remaining standbys may be enough to acknowledge a commit.
 //!
-//! Invariant: the next leader is the furthest of at least `quorum` + 1 members of the set that have
-//! stopped streaming since the lease was over, unless the last leader itself is a standby by now. They do
-//! not stream from it again. A commit waits for so many standbys that one of these is among them, whatever
-//! the setting ([`sync`](super::sync)). So, whenever it is acknowledged, that one had it before it left,
-//! and the next leader has it. A position counts all that the member holds, replayed or not
-//! ([`SqlFacts::count_held`](super::sql_facts::SqlFacts::count_held)); one that may hold more does not count.
+//! Invariant: unless the last leader has itself become a standby, the next leader is the most
+//! advanced of at least `quorum` + 1 members of the set that have stopped streaming since the lease
+//! expired. They never stream from the old leader again. Whatever the setting
+//! ([`sync`](super::sync)), a commit waits for enough standbys to include one of those members.
+//! That member therefore had every acknowledged commit before it detached, and so does the next
+//! leader. A position includes all WAL that the member holds, replayed or not
+//! ([`SqlFacts::count_held`](super::sql_facts::SqlFacts::count_held)). A member that may hold more
+//! than it reports is not counted.
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Sync};
 
 impl ClusterState {
-    /// Index of the entry since which no standby may confirm commits of the last leader; 0: a member
-    /// leads, or none has to mind.
+    /// Returns the index of the entry after which no standby may confirm commits of the last
+    /// leader. Returns 0 if there is a leader or no standby has to detach.
     pub fn detaches_since(&self) -> u64 {
         self.left_sets().map(|sync| sync.ended_at).max().unwrap_or(0)
     }
 
-    /// True for a synchronous standby that has yet to leave the last leader: its position is not final. No commit
-    /// waits for any other one.
+    /// Returns true for a synchronous standby that still has to detach from the last leader, so
+    /// that its position is not final. Other standbys need not detach, because no commit waits for
+    /// them.
     pub fn is_to_detach(&self, facts: &Facts) -> bool {
         let is_standby = facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         let is_named = |sync: &Sync| sync.sync_standby.contains(&facts.name);
         is_standby && facts.detached_at < self.detaches_since() && self.left_sets().any(is_named)
     }
 
-    /// The last leader's set, and those before it that may still count; none while a member leads.
+    /// Returns the last leader's synchronous set and the earlier sets that may still apply. Returns
+    /// nothing while there is a leader.
     fn left_sets(&self) -> impl Iterator<Item = &Sync> {
         let last = self.sync.as_ref().filter(|_| self.lease.is_none());
         std::iter::successors(last, |sync| sync.before.as_deref())
     }
 
-    /// The lease has just ended by time, and its holder may go on.
+    /// Records that the lease has just expired, in which case its holder may still resume.
     pub(crate) fn note_end_by_time(&mut self) {
-        // A member of a version before keys would never leave, and cannot read the field.
+        // A version without node keys would never detach, and cannot read the field.
         let (index, is_known) = (self.applied, self.has_keys());
         if let Some(sync) = self.sync.as_mut().filter(|sync| is_known && sync.quorum > 0) {
             sync.ended_at = index;
@@ -52,7 +57,7 @@ mod tests {
     use crate::cluster::state::command::{Command, Outcome};
     use crate::cluster::state::{Lease, Member, Purpose};
 
-    /// The cluster after this end of its lease, at entry 30.
+    /// Returns the cluster after `command` has ended its lease at index 30.
     fn ended(quorum: u32, key: Option<NodeKey>, command: Command) -> ClusterState {
         let sync_standby = vec![String::from("b"), String::from("c")];
         let mut cluster = ClusterState {
@@ -71,7 +76,8 @@ mod tests {
         Command::LeaseOver { epoch: 4, reason: String::new(), last: None, judged_at: None }
     }
 
-    /// What a leader that gave its lease back acknowledged is complete: a switchover waits for no standby.
+    /// A leader that released its lease acknowledges nothing further, so a switchover does not wait
+    /// for standbys to detach.
     #[test]
     fn only_a_quorums_leader_that_may_go_on_is_left() {
         let key = Some(NodeKey([7; 32]));
@@ -88,8 +94,8 @@ mod tests {
         assert_eq!(ended(1, key, given_back).detaches_since(), 0);
     }
 
-    /// The grant in between came to nothing: the set of the leader before it counts, and that leader
-    /// may still go on.
+    /// If an intermediate grant was never used, the previous leader's set still applies, and that
+    /// leader may still resume.
     #[test]
     fn a_standby_leaves_until_the_next_leader_has_named_its_own() {
         let mut cluster = ended(1, Some(NodeKey([7; 32])), by_time());

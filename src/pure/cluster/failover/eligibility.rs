@@ -1,13 +1,14 @@
-//! Eligibility: may this member become leader, and if not, why.
+//! Decides whether a member may become the leader, and if not, why.
 //!
-//! One predicate for every caller: the arbiter's decision, the leader before it stops for a planned
-//! exchange, the REST interface before it accepts one, and (in part) the creation of a cluster.
-//! Separate lists drift apart, and then a leader stops for a candidate that the arbiter refuses.
+//! All callers share one predicate: the arbiter when it chooses a leader, the leader before it
+//! stops for a switchover, the REST API before it accepts a switchover, and, in part, cluster
+//! creation. Separate rule lists would drift apart, and a leader would then stop for a candidate
+//! that the arbiter rejects.
 //!
-//! The differences between them are fields of [`Election`] and nothing else.
+//! The fields of [`Election`] are the only differences between the callers.
 //!
-//! Invariant: a candidate that passes while the leader runs is refused after its stop only for
-//! something that became known, or true, in between.
+//! Invariant: a candidate that is eligible while the leader is running is rejected after the leader
+//! has stopped only because of something that became known or true in between.
 
 use super::last_leader::LastLeader;
 use super::timelines::Timelines;
@@ -23,45 +24,47 @@ mod quorum;
 pub use ineligible::Ineligible;
 use position::{answers, kept, lags, older};
 
-/// A member, with the facts about it.
+/// A member together with its facts.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    /// Its Raft id.
+    /// The member's Raft ID.
     pub id: u64,
-    /// Its entry in the replicated state.
+    /// The member's entry in the replicated state.
     pub member: &'a Member,
-    /// Facts that are young enough to decide by; `None`: none arrived in time.
+    /// Facts that are recent enough for a decision, or `None` if none arrived in time.
     pub fresh: Option<&'a Facts>,
 }
 
-/// The circumstances of an election.
+/// The inputs to an election.
 pub struct Election<'a> {
     /// The replicated state.
     pub cluster: &'a ClusterState,
-    /// The configuration in force.
+    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// The known switch points: those on record, and that of the last leader by its own facts.
+    /// The known timeline switch points: the recorded ones, plus the one that the last leader
+    /// reported in its facts.
     pub timelines: &'a Timelines,
-    /// The furthest position that the last leader is known to have reached; zero: unknown.
+    /// The furthest LSN that the last leader is known to have reached, or zero if unknown.
     pub optime: Lsn,
-    /// The newest timeline that a leader has begun; where `led_on` is not known, the newest that any member was on. 0:
-    /// unknown.
+    /// The newest timeline that a leader has started. If `led_on` is unknown, the newest timeline
+    /// that any member was on. 0 if unknown.
     pub timeline: u32,
-    /// The timeline of the last leader, where no leader has begun a newer one: a member that is on a newer one was
-    /// promoted by hand. `None`: that is not known.
+    /// The last leader's timeline, provided that no leader has started a newer one. A member on a
+    /// newer timeline was promoted manually. `None` if unknown.
     pub led_on: Option<u32>,
-    /// The member that a request in force names; it may lag, as its operator has looked. `None`: no
-    /// member is named.
+    /// The candidate named in the effective request, if any. It may lag, because the operator has
+    /// chosen it deliberately.
     pub wanted: Option<&'a str>,
-    /// That request is a failover: the member may be outside the synchronous set, too.
+    /// Whether that request is a failover, in which case the candidate may also be outside the
+    /// synchronous set.
     pub forced: bool,
-    /// The leader still runs: only a standby may follow it, and one that streams may lag, because
-    /// it is sent the rest before the leader's shutdown ends.
+    /// Whether the leader is still running. Only a standby may then succeed it. A streaming standby
+    /// may lag, because it receives the remaining WAL before the leader's shutdown completes.
     pub leader_runs: bool,
 }
 
 impl<'a> Election<'a> {
-    /// The election that follows when the leader stops for this request now.
+    /// Returns the election that would follow if the leader stopped for this request now.
     pub fn of_request(
         (cluster, dynamic): (&'a ClusterState, &'a Dynamic),
         (last, timelines): (&LastLeader, &'a Timelines),
@@ -84,32 +87,34 @@ impl<'a> Election<'a> {
         self.wanted == Some(member.name.as_str())
     }
 
-    /// The operator named it, and there is no leader: it is taken with what it has. A leader that
-    /// runs would stop for a candidate that cannot be sent what it lacks.
+    /// Returns true if the operator named this member and there is no leader, so that it is
+    /// accepted with whatever WAL it has. A running leader must not stop for a candidate that
+    /// cannot receive the missing WAL.
     fn is_ordered(&self, member: &Member) -> bool {
         self.wants(member) && !self.leader_runs
     }
 
-    /// In a pause no other member stands in for the one that is named, unless a leader has handed over.
+    /// Returns false if the cluster is paused and the request names another member. No substitute
+    /// is chosen then, unless a leader has handed over.
     fn is_open_to(&self, member: &Member) -> bool {
         let pause = self.cluster.pause.as_ref().filter(|pause| !pause.handing_over);
         pause.is_none() || self.wanted.is_none() || self.wants(member)
     }
 
-    /// A standby cluster acknowledges no commit, and what its leader lacks comes from the remote:
-    /// the furthest leads, however far that is.
+    /// Returns true for a standby cluster. It acknowledges no commits, and its leader gets missing
+    /// WAL from the remote server, so the most advanced member is chosen regardless of its lag.
     fn only_follows(&self) -> bool {
         self.cluster.only_follows(self.dynamic)
     }
 }
 
-/// Timeline and position of an eligible member, as far as they count.
+/// The effective timeline and LSN of an eligible member.
 pub type Kept = (u32, Lsn);
 
-/// May this member lead, whatever its data directory holds?
+/// Checks whether this member may be the leader, regardless of the contents of its data directory.
 ///
 /// # Errors
-/// The first reason why not.
+/// Returns the first reason why it may not.
 pub fn may_lead<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a Facts, Ineligible> {
     check_host(may_create(member, fresh)?)
 }
@@ -137,11 +142,11 @@ fn check_host(facts: &Facts) -> Result<&Facts, Ineligible> {
     Ok(facts)
 }
 
-/// May this member create the cluster? A required watchdog that is broken is found by the attempt,
-/// whose failure names the device.
+/// Checks whether this member may create the cluster. A required watchdog that is unusable is
+/// detected by the attempt itself, whose error names the device.
 ///
 /// # Errors
-/// The first reason why not.
+/// Returns the first reason why it may not.
 pub fn may_create<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a Facts, Ineligible> {
     if member.witness {
         return Err(Ineligible::Witness);
@@ -162,10 +167,11 @@ pub fn may_create<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a F
     Ok(facts)
 }
 
-/// May this member become leader in this election? `all` are the members, the last leader included.
+/// Checks whether this member may become the leader in this election. `all` lists every member,
+/// including the last leader.
 ///
 /// # Errors
-/// The first reason why not.
+/// Returns the first reason why it may not.
 pub fn eligible(
     election: &Election,
     all: &[Candidate],
@@ -176,7 +182,7 @@ pub fn eligible(
         let released = election.cluster.failsafe.as_ref().is_some_and(|known| known.released);
         return Err(Ineligible::OutsideFailsafe { released });
     }
-    // The log would refuse its grant, again and again.
+    // Otherwise its grant would be proposed and refused repeatedly.
     if election.cluster.removing.contains_key(&candidate.id) {
         return Err(Ineligible::IsRemoved);
     }
@@ -200,8 +206,9 @@ pub fn eligible(
     Ok((kept_on, position))
 }
 
-/// A person has started it as a primary in a pause without promoting it: what it wrote and what the last leader
-/// wrote have one timeline, and no other member could tell them apart.
+/// Returns true if an operator started this member as a primary during a pause without promoting
+/// it. Its WAL and the last leader's WAL then share one timeline, and no other member could
+/// distinguish them.
 fn shares_timeline(election: &Election, member: &Member, facts: &Facts) -> bool {
     let led_on = election.led_on.filter(|_| election.cluster.is_paused() && !election.leader_runs);
     let sql = facts.sql.as_ref().filter(|sql| !sql.in_recovery && led_on == Some(sql.timeline));
@@ -209,9 +216,10 @@ fn shares_timeline(election: &Election, member: &Member, facts: &Facts) -> bool 
     sql.is_some() && last.is_some_and(|last| *last != member.name)
 }
 
-/// A person has promoted it in a pause, and a leader began the same timeline at the same place. By their histories the
-/// two are one: its own commits would count as that leader's, which it lacks, and the next leader's data would be taken
-/// for theirs. The operator may take it as it is.
+/// Returns true if an operator promoted this member during a pause, and a leader started the same
+/// timeline at the same LSN. Their timeline histories are then identical. The member's commits
+/// would be mistaken for that leader's commits, which it lacks, and the next leader's data would be
+/// mistaken for theirs. The operator may still choose the member explicitly.
 fn passes_for_a_leader(election: &Election, member: &Member, facts: &Facts) -> bool {
     let sql = facts.sql.as_ref().filter(|sql| sql.is_beside());
     let is_one = sql.is_some_and(|sql| election.timelines.began(sql.timeline) == sql.left);
@@ -228,8 +236,9 @@ fn same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {
     }
 }
 
-/// With synchronous_mode on, only the set that holds everything acknowledged may lead. True for a
-/// member of it: what it lacks of the last leader's WAL was acknowledged to no client.
+/// Enforces that, with `synchronous_mode` on, only a member of the set that holds every
+/// acknowledged commit may be the leader. Returns true for such a member: any WAL of the last
+/// leader that it lacks was never acknowledged to a client.
 fn synchronous(
     election: &Election,
     all: &[Candidate],
@@ -261,10 +270,10 @@ fn synchronous(
     }
 }
 
-/// The set that counts. A leader that was granted the lease and never began its timeline has
-/// acknowledged nothing, and the set before it still holds. That it never began shows in its own
-/// PostgreSQL, or in a copy that is still the granted one and not finished: such a copy is never
-/// promoted.
+/// Returns the effective synchronous set. A leader that was granted the lease but never started its
+/// timeline has acknowledged nothing, so the previous set still applies. That is known either from
+/// the leader's PostgreSQL, or because its data directory is still the granted one and is
+/// incomplete, since an incomplete one is never promoted.
 fn in_force<'a>(sync: &'a Sync, all: &[Candidate]) -> &'a Sync {
     let leader = all.iter().find(|c| c.member.name == sync.leader);
     let facts = leader.and_then(|c| c.fresh);

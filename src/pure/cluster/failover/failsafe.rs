@@ -1,9 +1,10 @@
-//! The members that may become leader while `failsafe_mode` is on: a closed set in the log.
+//! The closed set of members that may become the leader while `failsafe_mode` is on, stored in the
+//! Raft log.
 //!
-//! Without a majority a leader can go on if nobody else becomes writable meanwhile. All that could are
-//! known to it, because no lease is granted to a member outside this set, and only the leader itself
-//! changes it. See [`lease::failsafe`](crate::pure::consensus::lease::failsafe) for the promises that
-//! it then collects from them (FS-21 to FS-23).
+//! A leader can continue without a majority as long as no other member becomes writable. It knows
+//! every member that could, because no lease is granted outside this set and only the leader
+//! changes the set. See [`lease::failsafe`](crate::pure::consensus::lease::failsafe) for the
+//! promises that it collects from those members (FS-21 to FS-23).
 use std::collections::BTreeSet;
 
 use crate::cluster::RaftId;
@@ -11,9 +12,9 @@ use crate::cluster::state::command::Outcome;
 use crate::cluster::state::{ClusterState, Failsafe};
 
 impl ClusterState {
-    /// True while no lease may be granted to this member: the last leader does not know of it, and may
-    /// still write. Where that one gave its lease back, the member of the name that the operator `wanted`
-    /// may lead all the same.
+    /// Returns true if this member may not be granted the lease, because the last leader does not
+    /// know it and may still be writing. If that leader released its lease, the member that the
+    /// operator names in `wanted` is exempt.
     pub fn is_outside_failsafe(&self, id: RaftId, wanted: Option<&str>) -> bool {
         let member = self.members.get(&id);
         self.failsafe.as_ref().is_some_and(|failsafe| {
@@ -24,10 +25,11 @@ impl ClusterState {
         })
     }
 
-    /// The leader gave its lease back, and does not write: every member may follow it, also those that had
-    /// left. One that comes later waits for an order: its copy may be an old one (FS-4).
+    /// Extends the set to every member, including members that had left it, after the leader has
+    /// released its lease and stopped writing. A member that joins later needs an explicit
+    /// failover, because its data may be outdated (FS-4).
     pub(crate) fn widen_failsafe(&mut self) {
-        // A member of a version before keys cannot read the field.
+        // A version without node keys cannot read the field.
         let is_known = self.has_keys();
         let Some(failsafe) = &mut self.failsafe else { return };
         failsafe.released = is_known;
@@ -37,7 +39,7 @@ impl ClusterState {
         }
     }
 
-    /// The leader names the members; `None`: the mode is off.
+    /// Stores the set that the leader has named. `None` means that the mode is off.
     pub(crate) fn set_failsafe(
         &mut self,
         index: u64,
@@ -129,7 +131,7 @@ mod tests {
         assert_eq!(cluster.apply(12, grant(2)), Outcome::Done);
     }
 
-    /// A leader that gave the lease back does not write.
+    /// A leader that has released its lease does not write.
     /// Spec: FS-4.
     #[test]
     fn every_member_may_follow_a_leader_that_gave_its_lease_back() {
@@ -141,8 +143,8 @@ mod tests {
         assert_eq!(cluster.apply(12, grant(3)), Outcome::Done);
     }
 
-    /// Its copy may be the only one that is left. A leader whose lease ran out may still write, and so may the
-    /// next one. Promises P1 and P7.
+    /// The late member's data may be the only copy left. However, a leader whose lease expired may
+    /// still be writing, and so may the next leader. Promises P1 and P7.
     /// Spec: FS-4, FS-23.
     #[test]
     fn after_a_release_a_later_member_leads_by_an_order() {
@@ -168,7 +170,7 @@ mod tests {
         assert!(led_again.is_outside_failsafe(4, Some("n4")));
     }
 
-    /// A proposal that was on its way for long names members that the next one left out.
+    /// A long-delayed proposal may name members that a later proposal has removed.
     #[test]
     fn late_proposal_changes_nothing() {
         let mut cluster = led();

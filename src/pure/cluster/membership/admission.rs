@@ -1,4 +1,5 @@
-//! The tokens in the replicated state: the operator issues and revokes them, and each node that joins spends one.
+//! Join tokens in the replicated state. The operator issues and revokes them, and each joining node
+//! consumes one use.
 use super::node_key::NodeKey;
 use super::tokens::{IssuedToken, TokenRole, usable};
 use crate::cluster::RaftId;
@@ -6,19 +7,19 @@ use crate::cluster::state::command::Outcome;
 use crate::cluster::state::{ClusterState, Member};
 use crate::problem::Problem;
 
-/// Tokens that are remembered, to refuse one with the reason.
+/// Maximum number of stored tokens. Old tokens are kept so that a refusal can state its reason.
 const TOKENS_MAX: usize = 100;
 
 impl ClusterState {
-    /// Checks that this node may join by the token of this key.
+    /// Checks that this node may join with the token that has this key.
     ///
     /// # Errors
-    /// The reason, in a sentence for that node.
+    /// Returns the reason for the refusal, which is sent to that node.
     pub fn check_token(&self, key: NodeKey, member: &Member, now_s: u64) -> Result<(), Problem> {
         usable(&self.tokens, key, now_s)?.suits(&member.name, member.witness)
     }
 
-    /// Repeating it does no harm.
+    /// Stores a token. This is idempotent.
     pub(crate) fn issue_token(&mut self, token: IssuedToken) -> Outcome {
         if self.tokens.iter().all(|known| known.key != token.key) {
             self.tokens.push(token);
@@ -38,7 +39,7 @@ impl ClusterState {
         }
     }
 
-    /// The membership change that lets this node in is applied. It spends the token by which it joins.
+    /// Applies the membership change that admits this node, and consumes one use of its join token.
     pub fn admit(&mut self, id: RaftId, member: Member, token: Option<NodeKey>) {
         self.admit_member(id, member);
         let spent = self.tokens.iter_mut().find(|known| Some(known.key) == token);

@@ -1,4 +1,5 @@
-//! How each command changes the replicated state: total, deterministic, guarded.
+//! Applies commands to the replicated state. Application is total and deterministic, and each
+//! command checks its preconditions.
 use serde_json::Value;
 
 use super::command::{Command, Outcome};
@@ -82,8 +83,8 @@ impl ClusterState {
         }
     }
 
-    /// Applies a command that this member proposed. Facts that the holder alone knows come from the
-    /// holder only; a member's description comes from that member only (SEC-9).
+    /// Applies a command that member `origin` proposed. Facts that only the lease holder knows are
+    /// accepted only from the holder, and a member's description only from that member (SEC-9).
     pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
         if self.is_its_own(origin, &command) {
             return self.apply(index, command);
@@ -136,10 +137,12 @@ impl ClusterState {
         let Some(known) = self.members.get(&id) else {
             return Outcome::refused(format!("{id:016x} is no member"));
         };
-        // A node that is back after the loss of its state has been let in under its name. A member that takes one later
-        // would pass for the other. Versions without keys do not know this rule.
+        // A node that returns after losing its state has already been admitted under its name. A
+        // member that later renames itself to an existing name would impersonate that member.
+        // Versions without node keys do not enforce this rule.
         let is_renamed = self.has_keys() && known.name != member.name;
-        // A key is replaced, and never forgotten: the place would be anybody's.
+        // A key can be replaced but never removed, because any node could then claim this member's
+        // identity.
         let member = super::Member { key: member.key.or(known.key), ..member };
         let namesake = self.members.iter().find(|(other, known)| {
             **other != id
@@ -175,7 +178,7 @@ impl ClusterState {
 
     fn initialised(&mut self, index: u64, epoch: u64, sysid: String, config: Value) -> Outcome {
         if self.initialize == (Initialize::Done { system_identifier: sysid.clone() }) {
-            // Proposed again by a node that died before it received the answer.
+            // A node that crashed before it received the outcome has proposed this again.
             return self.with_lease(epoch, |_| {});
         }
         if self.initialize != Initialize::Absent {
@@ -184,11 +187,13 @@ impl ClusterState {
         self.with_lease(epoch, |s| {
             s.config = Some(config);
             s.config_version = index;
-            // Before the identity: a cluster that begins as a standby was never a primary one.
+            // Do this before setting the system identifier, because a cluster that is created as a
+            // standby was never a primary cluster.
             s.note_standby();
             s.initialize = Initialize::Done { system_identifier: sysid };
             s.initialize_failure = None;
-            // What an earlier attempt wrote is no part of this cluster, whatever its timeline.
+            // WAL from an earlier bootstrap attempt is not part of this cluster, whatever its
+            // timeline.
             (s.timelines, s.status) = (Timelines::default(), Status::default());
             if let Some(lease) = &mut s.lease {
                 lease.purpose = Purpose::Lead;
@@ -246,7 +251,7 @@ impl ClusterState {
         self.timelines.note(timeline, way);
         self.note_last_report(&row.timestamp);
         if is_late {
-            return Outcome::Done; // another leader has begun a newer one meanwhile
+            return Outcome::Done; // another leader has since started a newer timeline
         }
         let is_ours = |old: &HistoryRow| {
             way.iter().any(|switch| (switch.timeline, switch.at) == (old.timeline, old.lsn))
@@ -261,13 +266,15 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// Keeps the last decisions, and always the last one that named a leader, however often no member followed: by
-    /// that one a second primary is judged, and the operator's word that the last leader is down.
+    /// Records a decision. Keeps the most recent decisions, and always the last one that chose a
+    /// leader, however many failed elections follow. That decision is needed to evaluate a second
+    /// primary and the operator's assertion that the last leader is down.
     pub(crate) fn remember(&mut self, decision: Decision) {
         self.decisions.push(decision);
         let excess = self.decisions.len().saturating_sub(DECISIONS_MAX);
         let named = self.decisions.iter().rposition(|decision| decision.winner.is_some());
-        // A member of a version before keys forgets it, and all have to know the same.
+        // A version without node keys discards that decision, and all members must have the same
+        // state.
         if let Some(last) = named.filter(|last| *last < excess && self.has_keys()) {
             self.decisions.swap(last, excess);
         }

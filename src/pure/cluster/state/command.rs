@@ -1,4 +1,5 @@
-//! The only ways to change the replicated state. `apply` is total and deterministic.
+//! The commands that change the replicated state. There is no other way to change it, and `apply`
+//! is total and deterministic.
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -15,273 +16,286 @@ use crate::cluster::membership::tokens::IssuedToken;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
-/// One proposal. It carries what it expects of the state, so that repeating it does no harm.
+/// A proposal. It carries its expectations about the state, so repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Command {
-    /// A member's durable part changed (address, tags, version).
+    /// Updates a member's durable description (address, tags, version).
     SetMember {
-        /// The member; only itself may propose this.
+        /// The member. Only that member may propose this command.
         id: RaftId,
-        /// Its new description.
+        /// The new description.
         member: Member,
     },
-    /// The operator wants a lost member out: the arbiter removes its vote and its entry among the
-    /// members with one membership change, or refuses with a reason.
+    /// The operator requests the removal of a lost member. The arbiter removes its vote and its
+    /// member entry in one membership change, or refuses with a reason.
     RemoveMember {
         /// The member to remove.
         id: RaftId,
-        /// Also if it still answers: the operator cannot stop its daemon.
+        /// Whether to remove the member even if it is reachable, for when the operator cannot stop
+        /// its daemon.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         even_if_alive: bool,
     },
-    /// The arbiter did not carry a removal out.
+    /// The arbiter declined a removal.
     KeepMember {
-        /// The member that stays.
+        /// The member that remains.
         id: RaftId,
-        /// The reason why it stays, one sentence.
+        /// The reason why the member was not removed.
         reason: String,
     },
-    /// The operator gives a member its vote back, or takes it.
+    /// The operator restores or revokes a member's vote.
     SetVote {
         /// The member.
         id: RaftId,
-        /// False: it stays a learner, or becomes one.
+        /// False if the member should remain or become a learner.
         vote: bool,
     },
-    /// The operator makes a token by which nodes may join.
+    /// The operator issues a join token.
     IssueToken {
         /// The token, without its secret.
         token: IssuedToken,
     },
-    /// The operator takes a token back.
+    /// The operator revokes a join token.
     RevokeToken {
         /// The token's key.
         key: NodeKey,
     },
     /// The arbiter's decision that `holder` may write.
     Grant {
-        /// Number of the grant: the last one's plus 1, else it is refused.
+        /// The number of this grant. It is refused unless it is the previous epoch plus 1.
         epoch: u64,
         /// The node that may write from now on.
         holder: RaftId,
         /// The lease's ttl in ms.
         ttl_ms: u64,
-        /// To create the cluster, or to lead it.
+        /// Whether the lease is for creating the cluster or for leading it.
         purpose: Purpose,
         /// The verdicts that led to this grant.
         decision: Decision,
-        /// Lowest number of the timeline that the holder begins if it promotes; 0: none is
+        /// The lowest timeline ID that the holder may start if it promotes, or 0 if none is
         /// reserved.
         #[serde(default)]
         timeline: u32,
-        /// The copy that was judged; `None` from an older version.
+        /// The copy ID of the data directory that was evaluated. `None` if an older version
+        /// proposed the grant.
         #[serde(default)]
         copy: Option<CopyId>,
-        /// Version of the configuration under which the candidates were judged; `None`: any.
+        /// The configuration version under which the candidates were evaluated, or `None` for any
+        /// version.
         #[serde(default)]
         config_version: Option<u64>,
     },
-    /// The arbiter saw the lease run out.
+    /// The arbiter observed that the lease expired.
     LeaseOver {
-        /// The lease that ended.
+        /// Epoch of the expired lease.
         epoch: u64,
-        /// The reason, one sentence.
+        /// The reason why the lease ended.
         reason: String,
-        /// How far its holder was heard to be, for elections after its death; `None`: it is unknown.
+        /// The holder's last reported WAL position, for elections after its failure. `None` if it
+        /// is unknown.
         #[serde(default)]
         last: Option<LastLeader>,
-        /// Index that the arbiter had applied; `None` while it knew of no pause. What was judged before a pause
-        /// began is void.
+        /// The index that the arbiter had applied when it evaluated the lease, or `None` if it knew
+        /// of no pause. An evaluation from before a pause is obsolete.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         judged_at: Option<u64>,
     },
-    /// The holder gives the lease back; its PostgreSQL no longer accepts writes.
+    /// The holder releases the lease. Its PostgreSQL no longer accepts writes.
     Release {
-        /// The lease that is given back.
+        /// Epoch of the released lease.
         epoch: u64,
-        /// The reason, one sentence.
+        /// The reason for the release.
         reason: String,
-        /// End of its WAL after a clean stop; `None`: it did not stop cleanly, or did not write.
+        /// The end of the holder's WAL after a clean shutdown. `None` if the shutdown was not clean
+        /// or the server was not writable.
         shutdown: Option<Status>,
-        /// The member that shall lead next, by a planned exchange; `None`: the best one.
+        /// The next leader in a planned switchover, or `None` to choose the best candidate.
         hand_over_to: Option<String>,
-        /// True when a request for a change of leader was carried out as far as it could be: it
-        /// waits no more.
+        /// Whether a switchover or failover request was executed as far as possible and is no
+        /// longer pending.
         #[serde(default)]
         carried_out: bool,
     },
-    /// The holder's proposal that another ttl counts from now on. Where that is shorter, its guard
-    /// is bound to it already.
+    /// The holder proposes a new ttl for its lease. If the new ttl is shorter, its guard already
+    /// enforces it.
     Retime {
-        /// The lease that this is about.
+        /// Epoch of the lease.
         epoch: u64,
         /// The new ttl in ms.
         ttl_ms: u64,
-        /// [`Lease::retimes`](super::state::Lease::retimes) as the holder knew it: a late proposal
-        /// is refused.
+        /// The value of [`Lease::retimes`](super::state::Lease::retimes) known to the holder, so
+        /// that a late proposal is refused.
         #[serde(default)]
         expected: u64,
     },
-    /// The holder's guard has a deadline again after a pause: from now on its lease ends by time.
+    /// The holder's guard has a deadline again after a pause, so its lease can expire from now on.
     EndPause {
-        /// The lease that this is about.
+        /// Epoch of the lease.
         epoch: u64,
-        /// Index of the entry that took the pause out of the configuration: a late proposal must not end the next one.
+        /// Index of the entry that removed the pause from the configuration, so that a late
+        /// proposal cannot end a later pause.
         resumed: u64,
     },
-    /// The operator answers for it that the holder's PostgreSQL does not run, although nobody can ask: the end of a
-    /// pause waits for its guard no longer.
+    /// The operator asserts that the holder's PostgreSQL is not running, which cannot be verified.
+    /// Resuming from a pause then no longer waits for the holder's guard.
     LeaderIsDown {
-        /// The lease of that leader.
+        /// Epoch of that leader's lease.
         epoch: u64,
     },
-    /// The same in a pause that goes on, with the member that shall lead in its place.
+    /// The same assertion during a pause that continues, together with the member that should
+    /// replace the leader.
     ReplaceLeader {
-        /// The lease of that leader.
+        /// Epoch of that leader's lease.
         epoch: u64,
-        /// Name of the member.
+        /// Name of the replacement.
         candidate: String,
     },
-    /// The cluster exists: its identity, its configuration and its leader in one entry.
+    /// The cluster was created. One entry sets its system identifier, its configuration and its
+    /// leader.
     Initialised {
-        /// The lease under which the cluster was created.
+        /// Epoch of the lease under which the cluster was created.
         epoch: u64,
-        /// Identity of the new cluster, decimal digits.
+        /// The system identifier of the new cluster, in decimal.
         system_identifier: String,
-        /// Its first dynamic configuration.
+        /// The initial dynamic configuration.
         config: Value,
     },
-    /// Creating the cluster failed; gives the lease back.
+    /// Creating the cluster failed. This releases the lease.
     InitialiseFailed {
-        /// The lease under which it was tried.
+        /// Epoch of the lease under which the attempt was made.
         epoch: u64,
-        /// Name of the node that tried.
+        /// Name of the node that made the attempt.
         node: String,
-        /// The problem, with the last output of the program that failed.
+        /// The error, with the last output of the command that failed.
         reason: String,
-        /// Wall clock, ISO 8601; the host fills it in.
+        /// Wall-clock time in ISO 8601, filled in by the host.
         at: String,
     },
-    /// No member may lead, with the reason for each.
+    /// No member is eligible to become the leader.
     NobodyEligible {
-        /// The verdicts; its `winner` is `None`.
+        /// The verdict on each member. `winner` is `None`.
         decision: Decision,
     },
-    /// Replaces the dynamic configuration; with `expected`, only if it has that version.
+    /// Replaces the dynamic configuration. If `expected` is set, does so only if the configuration
+    /// has that version.
     SetConfig {
-        /// The whole new configuration, as the operator wrote it.
+        /// The complete new configuration, as the operator wrote it.
         value: Value,
-        /// The version that it replaces; `None`: any.
+        /// The version to replace, or `None` for any version.
         expected: Option<u64>,
     },
-    /// Merges into the dynamic configuration; null deletes.
+    /// Merges a patch into the dynamic configuration. A null value deletes its key.
     PatchConfig {
         /// A JSON object to merge.
         patch: Value,
     },
-    /// Requests a switchover or failover; replaces an earlier request.
+    /// Requests a switchover or failover, replacing any earlier request.
     SetFailover {
         /// The new request.
         request: FailoverRequest,
     },
-    /// Takes the requested switchover or failover back.
+    /// Cancels the requested switchover or failover.
     ClearFailover {
-        /// The request that is meant; `None`: any.
+        /// The request to cancel, or `None` for any request.
         expected: Option<FailoverRequest>,
     },
-    /// Changes the synchronous set; only by the holder of `epoch`.
+    /// Changes the synchronous set. Only the holder of `epoch` may propose this.
     SetSync {
-        /// The lease of the leader that the set belongs to.
+        /// Epoch of the leader that the set belongs to.
         epoch: u64,
-        /// The new set; `None`: synchronous mode is off.
+        /// The new set, or `None` if synchronous mode is off.
         sync: Option<Sync>,
-        /// The version of the set that this replaces; `None`: any. A late proposal must not name a
-        /// standby for which PostgreSQL waits no longer.
+        /// The version of the set to replace, or `None` for any version. A late proposal must not
+        /// name a standby that PostgreSQL no longer waits for.
         #[serde(default)]
         expected: Option<u64>,
     },
-    /// The holder names the members that may lead next while `failsafe_mode` is on.
+    /// The holder names the members that may become the next leader while `failsafe_mode` is on.
     SetFailsafe {
-        /// The lease of that holder.
+        /// Epoch of the holder's lease.
         epoch: u64,
-        /// Their ids, its own among them; `None`: the mode is off.
+        /// The IDs of those members, including the holder, or `None` if the mode is off.
         members: Option<BTreeSet<RaftId>>,
-        /// Drawn by the holder's daemon at its start.
+        /// A random ID that the holder's daemon generated at startup.
         named_by: u64,
-        /// Version of the set that this replaces; 0: there is none.
+        /// The version of the set to replace, or 0 if there is none.
         expected: u64,
     },
-    /// A leader was promoted. Nothing here is derived: all was read from the new timeline's history
-    /// file.
+    /// A leader was promoted. All values were read from the new timeline's history file; none is
+    /// derived.
     AddHistory {
-        /// The parent that was left, for Patroni's `history`.
+        /// The parent timeline and its switch point, for Patroni's `history`.
         row: HistoryRow,
-        /// The timeline that began.
+        /// The new timeline.
         #[serde(default)]
         timeline: u32,
-        /// History of that timeline, oldest switch first; the last switch is the row's.
+        /// The history of the new timeline, oldest switch first. The last switch corresponds to
+        /// `row`.
         #[serde(default)]
         way: Vec<Switch>,
     },
-    /// The arbiter's times for a change of leader that is over.
+    /// The arbiter's timings for a completed leader change.
     NotePhases {
         /// The change, with its phases.
         change: LeaderChange,
     },
-    /// A member that is back has compared its WAL with the leader's.
+    /// A returning member has compared its WAL with the leader's.
     NoteLoss {
-        /// The WAL that the leader lacks; only the member whose data were read may propose it.
+        /// The WAL that the leader lacks. Only the member whose data was read may propose this.
         loss: Loss,
     },
-    /// An operator asked a member for a change, and has the answer.
+    /// A member has responded to an operator's change request.
     NoteEvent {
-        /// The request, by whom, and what came of it; only the member that was asked may propose it.
+        /// The request, its author and its result. Only the member that received the request may
+        /// propose this.
         event: Event,
     },
-    /// The arbiter takes the vote of a member that does not answer, and this is an event.
+    /// Records the event that the arbiter revokes the vote of an unreachable member.
     NoteDeadVoter {
         /// The member.
         id: RaftId,
-        /// Time in s for which it was silent.
+        /// How long the member has been unreachable, in seconds.
         silent_s: u64,
     },
-    /// The arbiter's time for the events that have none yet.
+    /// Sets the arbiter's time on the events that have no timestamp yet.
     DateEvents {
-        /// Wall clock, ISO 8601.
+        /// Wall-clock time in ISO 8601.
         at: String,
     },
-    /// The operator asks for a standby cluster's promotion, on these terms.
+    /// The operator requests the promotion of a standby cluster.
     PromoteCluster {
-        /// The terms of the promotion.
+        /// The conditions for the promotion.
         order: Order,
     },
-    /// The leader of a standby cluster saw the terms met: from now on it is a primary cluster.
+    /// The standby leader has verified the promotion conditions. The cluster is a primary cluster
+    /// from now on.
     LeaveStandby {
-        /// The lease of the standby leader.
+        /// Epoch of the standby leader's lease.
         epoch: u64,
-        /// The newest timeline that its leader or the remote is on; the next one is reserved for the
-        /// promotion. `None` from an older version.
+        /// The newest timeline of the standby leader or the remote server. The next timeline is
+        /// reserved for the promotion. `None` if an older version proposed this.
         #[serde(default)]
         timeline: Option<u32>,
-        /// Version of the configuration under which the terms were judged; `None`: any.
+        /// The configuration version under which the conditions were evaluated, or `None` for any
+        /// version.
         #[serde(default)]
         config_version: Option<u64>,
     },
-    /// The leader of a cluster that follows another one from now on stopped writing here.
+    /// The leader of a cluster that is becoming a standby cluster has stopped writing.
     Demoted {
-        /// The lease of the leader that stopped.
+        /// Epoch of that leader's lease.
         epoch: u64,
-        /// The end of its WAL.
+        /// The end of that leader's WAL.
         shutdown: Status,
     },
 }
 
-/// The outcome of a command that was applied.
+/// The outcome of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     Done,
-    /// The state had changed meanwhile; one sentence with the reason.
+    /// The state no longer met the command's expectations. Contains the reason.
     Refused(Problem),
 }
 

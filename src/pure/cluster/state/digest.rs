@@ -1,13 +1,14 @@
-//! The replicated state in one number: members that have applied the same entries have the same (CON-17).
+//! A digest of the replicated state. Members that have applied the same entries have the same
+//! digest (CON-17).
 use sha2::{Digest, Sha256};
 
 use super::ClusterState;
 
-/// Bytes of a digest: enough to tell states apart, and short enough to read out.
+/// Digest length in bytes: long enough to distinguish states and short enough to read aloud.
 const BYTES: usize = 8;
 
 impl ClusterState {
-    /// Differs where anything of the state does.
+    /// Returns a hash of the complete state.
     pub fn digest(&self) -> String {
         let bytes = serde_json::to_vec(self).expect("a state is plain data");
         Sha256::digest(&bytes).iter().take(BYTES).map(|byte| format!("{byte:02x}")).collect()

@@ -1,14 +1,14 @@
-//! The events that the log remembers.
+//! The event log in the replicated state.
 use super::ClusterState;
 use super::command::Outcome;
 use super::events::Event;
 use crate::cluster::RaftId;
 
-/// Events that are kept.
+/// Maximum number of stored events.
 pub const EVENTS_MAX: usize = 300;
 
 impl ClusterState {
-    /// Notes an event, if every member can read it.
+    /// Records an event, provided that every member's version can read it.
     pub(crate) fn note_event(&mut self, event: Event) -> Outcome {
         if let Err(why) = self.check_takes_events() {
             return Outcome::refused(why);
@@ -19,19 +19,21 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// A member came or went by the entry that is being applied.
+    /// Records that the entry being applied adds or removes a member.
     pub(crate) fn note_member(&mut self, what: String) {
         self.note_event(Event { what, ..Event::default() });
     }
 
-    /// The event of it has no time yet, and both get the same.
+    /// Records when a member joined. The time stays empty until the corresponding event is dated,
+    /// and both then get the same time.
     pub(crate) fn note_since(&mut self, id: RaftId) {
         if self.check_takes_events().is_ok() {
             self.member_since.insert(id, String::new());
         }
     }
 
-    /// The membership change follows: it has no place for the reason.
+    /// Records why a voter loses its vote. The membership change that follows has no field for the
+    /// reason.
     pub(crate) fn note_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
         let Some(name) = self.name_of(id) else {
             return Outcome::refused(format!("{id:016x} is no member"));
@@ -41,7 +43,7 @@ impl ClusterState {
         self.note_event(Event { what, ..Event::default() })
     }
 
-    /// An event waits for its time.
+    /// Returns true if any event has no timestamp yet.
     pub fn has_undated_events(&self) -> bool {
         self.events.iter().any(|event| event.at.is_empty())
     }
@@ -72,7 +74,7 @@ mod tests {
         Member { name: name.into(), version: version.into(), ..Member::default() }
     }
 
-    /// One that has told its key.
+    /// Returns a member that has published its key.
     fn known(name: &str) -> Member {
         Member { key: Some(NodeKey([7; 32])), ..member(name, "0.2.0") }
     }
@@ -107,8 +109,8 @@ mod tests {
         assert_eq!(at, ["now", "now", "now", "later"], "each keeps its own");
     }
 
-    /// A version of before stops at an entry or a state that it cannot read. An upgrade can be taken back until
-    /// the first key is told.
+    /// An older version halts at an entry or state that it cannot read. An upgrade can be rolled
+    /// back until the first key is published.
     /// Spec: SEC-36, CON-21, CON-22.
     #[test]
     fn nothing_is_noted_while_a_member_could_not_read_it() {

@@ -1,35 +1,37 @@
-//! Events of a cluster beside the changes of its leader: what operators asked for, and members that came and
-//! went (SEC-36).
+//! Cluster events other than leader changes: operator requests, and members joining and leaving
+//! (SEC-36).
 use serde::{Deserialize, Serialize};
 
-/// One event. It is for people: nothing is decided by it.
+/// One event. Events are informational, and no decision depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Event {
-    /// Wall clock, ISO 8601. Empty until the arbiter has dated it: a change of the members carries no time.
+    /// Wall-clock time in ISO 8601. Empty until the arbiter has dated the event, because a
+    /// membership change carries no time.
     pub at: String,
-    /// The request without its secrets, or what became of a member.
+    /// The request with its secrets redacted, or what happened to a member.
     pub what: String,
-    /// The operator who asked for it; `None`: nobody did.
+    /// The operator who made the request, or `None` if the event is not an operator request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<Operator>,
 }
 
-/// Who asked a member for a change, and what the answer was.
+/// The author of a change request and the response to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operator {
-    /// The login, the subject of the certificate, or the account at the socket.
+    /// The user name, the certificate subject, or the OS user on the Unix socket.
     pub by: String,
     /// Address of the client.
     pub from: String,
-    /// Name of the member that was asked.
+    /// Name of the member that received the request.
     pub member: String,
-    /// HTTP status of the answer.
+    /// HTTP status code of the response.
     pub code: u16,
-    /// The sentence of the answer; empty: it had none.
+    /// The message in the response, or empty if it had none.
     pub answer: String,
-    /// The id that the answer bore as `X-Surus-Request`; empty: the event is older than those.
+    /// The ID in the response's `X-Surus-Request` header. Empty for events that predate request
+    /// IDs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub request: String,
 }

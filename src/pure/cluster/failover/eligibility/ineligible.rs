@@ -1,11 +1,11 @@
-//! The reasons why a member may not become leader.
+//! The reasons why a member may not become the leader.
 use std::fmt;
 
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// A reason why a member may not become leader. Its `Display` is the rule in words;
-/// [`Ineligible::inputs`] are the figures behind it.
+/// A reason why a member may not become the leader. `Display` describes the rule as a phrase that
+/// follows the member's name, and [`Ineligible::inputs`] returns the values behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ineligible {
     Witness,
@@ -14,98 +14,98 @@ pub enum Ineligible {
     Nofailover,
     WatchdogUnusable,
     DiskHangs,
-    /// It leaves new clients waiting, while old sessions may go on.
+    /// The postmaster does not respond to new connections, although existing sessions may continue.
     PostmasterHangs,
-    /// The operator's script said no within the last ttl.
+    /// The operator's `pre_promote` script failed within the last ttl.
     PrePromoteFailed {
-        /// Wall clock, ISO 8601.
+        /// Wall-clock time in ISO 8601.
         at: String,
     },
     Rebuilding,
-    /// It joined after the last leader named the members that may follow it.
+    /// The member joined after the last leader named its possible successors.
     OutsideFailsafe {
-        /// That leader gave its lease back, and does not write.
+        /// Whether that leader released its lease and is therefore not writing.
         released: bool,
     },
-    /// The operator wants it removed.
+    /// The operator has requested the member's removal.
     IsRemoved,
     NoCompleteCopy {
-        /// Patroni's state of its PostgreSQL.
+        /// The member's PostgreSQL state, as in Patroni.
         state: PgState,
     },
-    /// PostgreSQL accepts connections and gives Surus no facts.
+    /// PostgreSQL accepts connections, but Surus's monitoring query fails.
     Denied {
-        /// The error, in PostgreSQL's words.
+        /// PostgreSQL's error message.
         failure: String,
     },
     NotAnswering {
-        /// Patroni's state of its PostgreSQL.
+        /// The member's PostgreSQL state, as in Patroni.
         state: PgState,
     },
-    /// A leader runs, and this member accepts writes, too.
+    /// A leader is running, and this member also accepts writes.
     NotStandby,
-    /// The cluster is paused, and the operator named another one.
+    /// The cluster is paused, and the operator named another member.
     NotNamed,
-    /// A person has made it a primary without a new timeline.
+    /// An operator made the member a primary without starting a new timeline.
     SharesTimeline,
-    /// It was a second primary on the timeline that a leader began at the same place.
+    /// The member was a second primary on a timeline that a leader started at the same LSN.
     WroteBeside,
     UnknownTimeline {
-        /// The timeline that it is on.
+        /// The member's timeline.
         timeline: u32,
-        /// Its position there.
+        /// The member's LSN on that timeline.
         position: Lsn,
     },
     ForeignCluster {
-        /// The identity of its data; empty: it is unknown.
+        /// The system identifier of the member's data, or empty if it is unknown.
         system_identifier: String,
     },
-    /// The copy that lies there is not the one that was synchronous.
+    /// The member's data directory was replaced after it became synchronous.
     OtherCopy {
-        /// Number of its copy; 0: it has none.
+        /// The member's current copy ID, or 0 if it has none.
         copy: u64,
-        /// Number of the copy that the synchronous set names.
+        /// The copy ID recorded in the synchronous set.
         synchronous: u64,
     },
     NotSynchronous {
-        /// Names of the set that counts, without its leader.
+        /// The members of the effective synchronous set, excluding its leader.
         sync_standby: Vec<String>,
     },
-    /// With quorum commit one of those that do not answer may hold more.
+    /// With quorum commit, an unreachable member may hold more WAL.
     NoQuorum {
-        /// Members of the synchronous set that answer, this one included.
+        /// Number of members of the synchronous set that responded, including this one.
         answered: usize,
-        /// The number of them of which one surely holds everything.
+        /// Number of responses needed to be sure that one of them holds every acknowledged commit.
         needed: usize,
     },
-    /// With quorum commit: it may still confirm what the last leader commits, should that go on.
+    /// With quorum commit, the member may still confirm commits if the last leader resumes.
     Streams,
-    /// The same of another one of the set.
+    /// Another member of the synchronous set may still confirm such commits.
     StillStreams {
         /// Name of the other member.
         name: String,
     },
-    /// With quorum commit: another one holds more, and may not lead itself.
+    /// With quorum commit, another member holds more WAL but may not become the leader itself.
     BehindAnother {
         /// Name of the other member.
         name: String,
-        /// The other's position.
+        /// The other member's LSN.
         position: Lsn,
     },
     Lags {
-        /// The timeline that it is on.
+        /// The member's timeline.
         timeline: u32,
-        /// Its position there.
+        /// The member's LSN on that timeline.
         position: Lsn,
-        /// Bytes that it lacks of the last leader's known WAL.
+        /// Bytes of the last leader's known WAL that the member lacks.
         lag_bytes: u64,
     },
     OlderTimeline {
-        /// The timeline that it is on.
+        /// The member's timeline.
         timeline: u32,
-        /// Its position there.
+        /// The member's LSN on that timeline.
         position: Lsn,
-        /// Bytes that it lacks of the last leader's known WAL.
+        /// Bytes of the last leader's known WAL that the member lacks.
         lag_bytes: u64,
     },
 }
@@ -163,7 +163,8 @@ impl fmt::Display for Ineligible {
 }
 
 impl Ineligible {
-    /// The figures behind the rule, as a verdict shows them; empty where it needs none.
+    /// Returns the values behind the rule as a verdict shows them, or an empty string if there are
+    /// none.
     pub fn inputs(&self) -> String {
         match self {
             Ineligible::NoCompleteCopy { state } | Ineligible::NotAnswering { state } => {

@@ -1,4 +1,4 @@
-//! The position of a member's WAL, as far as it counts, and whether it is enough to lead.
+//! Determines a member's effective WAL position and whether it is sufficient to become the leader.
 use super::{Election, Ineligible, Kept};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{DataDirectory, Facts};
@@ -6,8 +6,9 @@ use crate::cluster::state::Member;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Only a PostgreSQL that runs and answers can be promoted. Its copy may still catch up: without a
-/// leader it never ends that.
+/// Returns the position of a PostgreSQL that is running and responding, since only such a server
+/// can be promoted. A new replica that is still catching up is accepted, because it could never
+/// finish without a leader.
 pub(super) fn answers(
     election: &Election,
     member: &Member,
@@ -32,9 +33,10 @@ pub(super) fn answers(
     }
 }
 
-/// Timeline and position of a server on the way that leaders went. What it wrote after it was promoted by hand is no
-/// progress: other members lack it, and it lacks what the leader wrote since. After the pause it is a standby again,
-/// which may not have replayed that far yet. `None`: it is not known where that began.
+/// Returns a server's timeline and LSN on the history that the leaders followed, or `None` if the
+/// point where it diverged is unknown. WAL written after a manual promotion is not progress: other
+/// members lack it, and this server lacks what the leader wrote since. After the pause the server
+/// is a standby again, and may not have replayed up to that point yet.
 pub(super) fn led(election: &Election, member: &Member, sql: &SqlFacts) -> Option<Kept> {
     let Some(on) = election.led_on.filter(|on| sql.timeline > *on || sql.is_beside()) else {
         return Some((sql.timeline, sql.position()));
@@ -46,8 +48,8 @@ pub(super) fn led(election: &Election, member: &Member, sql: &SqlFacts) -> Optio
     Some((left.timeline, left.at.min(sql.position())))
 }
 
-/// The part of a member's position that counts: WAL that a later leader did not take over is an old
-/// leader's tail, and no progress. A member that the operator names is taken as it is.
+/// Returns the effective part of a member's position. WAL that a later leader did not inherit is an
+/// old leader's tail and is not progress. A member that the operator names is accepted as it is.
 pub(super) fn kept(
     election: &Election,
     member: &Member,

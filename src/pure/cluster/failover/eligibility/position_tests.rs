@@ -1,4 +1,4 @@
-//! What counts of a member's WAL, and how much of it is enough.
+//! Tests which part of a member's WAL is effective, and how much is sufficient.
 use super::tests::{Case, LIMIT, may, sound, why};
 use super::*;
 use crate::cluster::state::{Decision, Pause};
@@ -20,7 +20,8 @@ fn a_timeline_without_a_record_counts_only_by_order() {
     may(|c| c.cluster.timelines.note(6, &[Switch { timeline: 1, at: Lsn(9) }]));
 }
 
-/// No leader began timeline 4: what was written there by hand would outrank what clients were told of.
+/// No leader started timeline 4, so writes after the manual promotion would otherwise outrank
+/// acknowledged commits.
 #[test]
 fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
     let by_hand = |c: &mut Case, left: Option<(u32, u64)>| {
@@ -46,7 +47,8 @@ fn what_was_written_after_a_promotion_by_hand_is_no_progress() {
     });
 }
 
-/// Without `standby.signal` a standby becomes a primary that begins no timeline: its rows would pass for the leader's.
+/// Without `standby.signal`, a standby becomes a primary without starting a new timeline, so its
+/// WAL would be mistaken for the leader's.
 #[test]
 fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
     let judged = |winner: &str, timeline, is_paused: bool| {
@@ -67,7 +69,8 @@ fn a_server_that_shares_the_leaders_timeline_does_not_lead() {
     assert_eq!(judged("a", 3, false), None, "none is started so but in a pause");
 }
 
-/// The end of the pause has stopped it, and the leader was lost before it could follow: it may be the only one left.
+/// The server was stopped when the pause ended, and the leader was lost before the server could
+/// follow it. It may be the only member left.
 #[test]
 fn a_standby_that_was_promoted_by_hand_before_may_lead() {
     let judged = |replayed: u64| {
@@ -81,9 +84,9 @@ fn a_standby_that_was_promoted_by_hand_before_may_lead() {
     assert_eq!(judged(4_998_000), Ok((3, Lsn(4_998_000))), "it has not replayed the rest yet");
 }
 
-/// The limit is for candidates that the arbiter chooses by itself. A member that streams from a
-/// running leader gets the rest before that leader's shutdown ends; for one that does not, the
-/// leader would stop in vain.
+/// The limit applies to candidates that the arbiter chooses automatically. A member that streams
+/// from a running leader receives the remaining WAL before that leader's shutdown completes. For a
+/// member that does not stream, the leader would stop for nothing.
 #[test]
 fn lag_counts_unless_an_operator_named_it_or_it_streams() {
     let lags = |c: &mut Case| c.sql().receive_lsn = Lsn(5_000_000 - LIMIT - 1);
@@ -114,7 +117,8 @@ fn lag_counts_unless_an_operator_named_it_or_it_streams() {
     assert_eq!(why(streamed), reason, "it gets no WAL any more");
 }
 
-/// A member that the operator names leads with what it has, as in Patroni; no leader stops for it.
+/// As in Patroni, a member that the operator names becomes the leader with the WAL that it has.
+/// However, a running leader does not stop for it.
 #[test]
 fn an_older_timeline_is_refused_where_that_is_configured() {
     let old = |c: &mut Case| {
@@ -136,7 +140,8 @@ fn an_older_timeline_is_refused_where_that_is_configured() {
     });
 }
 
-/// It acknowledges nothing: the furthest member gets the rest from the remote.
+/// A standby cluster acknowledges no commits, and its most advanced member gets the remaining WAL
+/// from the remote server.
 #[test]
 fn in_a_standby_cluster_neither_lag_nor_timeline_nor_mode_bind() {
     let follows = |c: &mut Case| {

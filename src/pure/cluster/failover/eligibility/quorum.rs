@@ -1,17 +1,20 @@
-//! Who may lead where the log says of a synchronous set that all but `quorum` of its members hold
-//! every acknowledged commit.
+//! Eligibility under quorum commit, where the Raft log guarantees that all but `quorum` members of
+//! the synchronous set hold every acknowledged commit.
 use super::position::{kept, led};
 use super::{Candidate, Election, Ineligible, Kept};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
 use crate::postgres::state::PgState;
 
-/// Checks that the member `judged` of the set, which has kept `own`, holds everything: enough others answer
-/// that one of them must hold everything, or the last leader does, and none of them is further. Those
-/// that may not lead count as well (QC-36, QC-50), those that may still confirm commits do not.
+/// Checks that the candidate, whose effective position is `own`, holds every acknowledged commit.
+/// Either enough members of the set must respond that one of them is certain to hold everything, or
+/// the last leader must respond. None of them may be ahead of the candidate. Members that may not
+/// become the leader are included (QC-36, QC-50), but members that may still confirm commits are
+/// not.
 ///
 /// # Errors
-/// Too few answer, or one of them is further, or still streams from the last leader.
+/// Returns an error if too few members respond, or if one of them is ahead or still streams from
+/// the last leader.
 pub(super) fn holds_everything(
     election: &Election,
     all: &[Candidate],
@@ -29,13 +32,13 @@ pub(super) fn holds_everything(
     let answers: Vec<(&String, Kept)> =
         sync.sync_standby.iter().filter_map(|name| Some((name, position(name)?))).collect();
     let (answered, needed) = (answers.len(), sync.quorum as usize + 1);
-    // A leader that runs sends the rest before its shutdown ends.
+    // A running leader sends its remaining WAL before its shutdown completes.
     let leader = position(&sync.leader).filter(|_| !election.leader_runs);
     if leader.is_none() && answered < needed {
         let streams = |name: &&String| {
             heard(name).is_some_and(|(_, facts)| facts.sql.is_some() && !has_left(sync, facts))
         };
-        // If it does so itself, that is said.
+        // Report the candidate itself first if it is still streaming.
         let first = sync.sync_standby.iter().filter(streams).min_by_key(|name| *name != judged);
         return Err(match first {
             Some(name) if name == judged => Ineligible::Streams,
@@ -52,8 +55,8 @@ pub(super) fn holds_everything(
     }
 }
 
-/// True once nothing is confirmed any more to the leader that the set belongs to: its position is final. That
-/// leader itself has stopped writing when it is a standby.
+/// Returns true once the member confirms nothing further to the leader of this set, so that its
+/// position is final. For that leader itself, this is the case once it is a standby.
 fn has_left(sync: &Sync, facts: &Facts) -> bool {
     if facts.name == sync.leader && sync.ended_at > 0 {
         return facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
@@ -61,8 +64,8 @@ fn has_left(sync: &Sync, facts: &Facts) -> bool {
     facts.detached_at >= sync.ended_at
 }
 
-/// The part of its position that counts; `None` where its PostgreSQL does not answer, another copy
-/// lies there, it may hold more, or its timeline is not known.
+/// Returns the member's effective position. Returns `None` if its PostgreSQL does not respond, its
+/// data directory was replaced, it may hold more WAL than it reports, or its timeline is unknown.
 fn position(
     election: &Election,
     sync: &Sync,
@@ -90,7 +93,8 @@ mod tests {
         Facts { state: PgState::Running, sql: Some(sql), ..Facts::default() }
     }
 
-    /// Judges b, which is at 50, by what a, b and c answer. The set is that of a, with b and c.
+    /// Evaluates member b, which is at LSN 50, given the facts of a, b and c. The synchronous set
+    /// has leader a and standbys b and c.
     fn judge(
         ended_at: u64,
         heard: [Option<Facts>; 3],
@@ -118,7 +122,7 @@ mod tests {
         holds_everything(&election, &all, &sync, ("b", (3, Lsn(50))))
     }
 
-    /// One that has stopped writing holds everything itself.
+    /// A last leader that has stopped writing holds every commit itself.
     /// Spec: QC-36, QC-38.
     #[test]
     fn the_last_leader_answers_for_the_others_unless_it_still_runs() {
@@ -135,8 +139,8 @@ mod tests {
         assert_eq!(judged(Some(60), None, false), Err(behind));
     }
 
-    /// The last leader may be suspended. With a standby that still streams it would acknowledge what the next one
-    /// lacks. Promise P2.
+    /// The last leader may only be suspended. With a standby that still streams, it could
+    /// acknowledge commits that the next leader lacks. Promise P2.
     #[test]
     fn who_may_still_confirm_commits_does_not_count() {
         let (few, end) = (Ineligible::NoQuorum { answered: 1, needed: 2 }, 30);
@@ -147,7 +151,7 @@ mod tests {
         assert_eq!(judged(30, 31), Ok(()));
         assert_eq!((judged(30, 29), judged(0, 30)), (other, Err(Ineligible::Streams)));
         assert_eq!(judged(0, 29), Err(Ineligible::Streams), "both of them");
-        // The leader itself has gone on, and either writes still or has become a standby.
+        // The last leader has resumed, and is either still writing or has become a standby.
         let beside = |in_recovery| {
             let sql = SqlFacts { in_recovery, timeline: 3, ..SqlFacts::default() };
             let leader = named("a", 0).map(|facts| Facts { sql: Some(sql), ..facts });

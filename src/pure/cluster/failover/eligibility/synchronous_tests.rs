@@ -1,4 +1,4 @@
-//! Who may lead in synchronous mode.
+//! Tests of eligibility in synchronous mode.
 use super::tests::{Case, may, sound, why};
 use super::*;
 use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
@@ -31,8 +31,8 @@ fn outside_the_synchronous_set_only_a_failover_leads() {
     assert_eq!(why(copied), Ineligible::OtherCopy { copy: 7, synchronous: 8 });
 }
 
-/// Found by a seed: the last leader's unacknowledged tail kept its only synchronous standby from
-/// leading for ever.
+/// The last leader's unacknowledged WAL must not keep its only synchronous standby from ever
+/// becoming the leader.
 #[test]
 fn a_synchronous_standby_may_lack_what_was_never_acknowledged() {
     let behind = |c: &mut Case| {
@@ -54,8 +54,8 @@ fn a_synchronous_standby_may_lack_what_was_never_acknowledged() {
     assert!(matches!(why(without_a_set), Ineligible::Lags { .. }));
 }
 
-/// The lease was granted to a, whose timeline was to be 5. While that has not begun, a has
-/// acknowledged nothing, and the set before it counts.
+/// The lease was granted to member a, with timeline 5 reserved. Until that timeline starts, a has
+/// acknowledged nothing, and the previous set applies.
 #[test]
 fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
     let sync_standby = vec![String::from("b")];
@@ -83,7 +83,8 @@ fn a_grant_that_was_never_used_leaves_the_synchronous_set() {
     }
 }
 
-/// Its own commits would count as that leader's, of which more could be lost than is allowed. Promise P2.
+/// Its commits would be mistaken for that leader's, so more of the leader's commits could be lost
+/// than is allowed. Promise P2.
 #[test]
 fn a_second_primary_holds_nothing_of_its_timelines_leader() {
     let left = |at| Switch { timeline: 2, at: Lsn(at) };
@@ -99,7 +100,7 @@ fn a_second_primary_holds_nothing_of_its_timelines_leader() {
     assert_eq!(why(unread), Ineligible::WroteBeside, "it may have been one");
     may(|c| {
         wrote(c, 4_990_000);
-        c.wanted = true; // the operator takes it as it is
+        c.wanted = true; // the operator chooses it explicitly
     });
     let mut apart = sound();
     wrote(&mut apart, 4_995_000);

@@ -1,4 +1,4 @@
-//! One case for every reason, and for everything that may differ between those who ask.
+//! One test case for every reason, and for every input that differs between callers.
 use serde_json::json;
 
 use super::*;
@@ -8,7 +8,7 @@ use crate::postgres::state::PgState;
 
 pub(super) const LIMIT: u64 = 1_048_576;
 
-/// A member, its facts, and the cluster: all well, and to be changed by each test.
+/// A healthy member with its facts and its cluster, which each test modifies.
 pub(super) struct Case {
     pub(super) cluster: ClusterState,
     pub(super) dynamic: Dynamic,
@@ -111,7 +111,7 @@ fn what_a_member_is_and_wants_comes_first() {
     assert_eq!(why(|c| c.facts().disk_hangs = true), Ineligible::DiskHangs);
     assert_eq!(why(|c| c.facts().postmaster_hangs = true), Ineligible::PostmasterHangs);
     assert_eq!(why(|c| c.facts().phase = Phase::Rebuilding), Ineligible::Rebuilding);
-    // An operator's order changes nothing about it.
+    // An operator's request does not override these conditions.
     let ordered = |c: &mut Case| {
         (c.wanted, c.forced) = (true, true);
         c.facts().watchdog_failed = true;
@@ -130,7 +130,7 @@ fn what_a_member_is_and_wants_comes_first() {
     assert_eq!(creates(&broken), Some(Ineligible::Leaving));
 }
 
-/// The last leader may write on for as long as those answer that it has named.
+/// The last leader may keep writing as long as the members that it named keep responding.
 #[test]
 fn in_failsafe_mode_only_those_may_lead_that_the_last_leader_named() {
     let named = |c: &mut Case, id| {
@@ -146,7 +146,7 @@ fn in_failsafe_mode_only_those_may_lead_that_the_last_leader_named() {
     assert_eq!(why(ordered), Ineligible::OutsideFailsafe { released: false });
 }
 
-/// No member writes, and only the operator can know what its copy is worth.
+/// No member is writing, and only the operator can know whether the new member's data is current.
 /// Spec: FS-4.
 #[test]
 fn after_a_release_a_later_member_waits_for_an_order() {
@@ -161,7 +161,8 @@ fn after_a_release_a_later_member_waits_for_an_order() {
     });
 }
 
-/// The arbiter chose it, the log refused the grant, and so on. A leader would even stop for it.
+/// Otherwise the arbiter would choose the member and the grant would be refused, repeatedly. A
+/// leader would even stop for it.
 #[test]
 fn a_member_that_is_to_be_removed_does_not_lead() {
     let removes = |c: &mut Case, id| drop(c.cluster.removing.insert(id, String::from("b")));
@@ -187,8 +188,8 @@ fn only_a_postgresql_that_answers_may_lead() {
     assert_eq!(why(denied), Ineligible::Denied { failure: "no".into() });
 }
 
-/// The old leader may take its own lease again; beside a leader that runs, a member that accepts
-/// writes is no candidate.
+/// The old leader may be granted the lease again. While a leader is running, a member that accepts
+/// writes is not a candidate.
 #[test]
 fn beside_a_leader_only_a_standby_may_lead() {
     let writes = |c: &mut Case, leader_runs| {
@@ -206,7 +207,8 @@ fn another_clusters_data_may_not_lead() {
     assert_eq!(why(foreign), Ineligible::ForeignCluster { system_identifier });
 }
 
-/// Another one would have to give up what was written by hand on the named one, which may only be restarting.
+/// Choosing another member would discard manual writes on the named member, which may only be
+/// restarting.
 /// Spec: PA-30.
 #[test]
 fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
@@ -222,7 +224,7 @@ fn in_a_pause_no_other_member_stands_in_for_the_named_one() {
     assert_eq!(judged(false, "c", false), None, "none was named");
 }
 
-/// The arbiter judges in the same way once the leader has stopped.
+/// The arbiter evaluates the same inputs once the leader has stopped.
 #[test]
 fn an_election_follows_from_the_request_for_it() {
     let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
@@ -242,7 +244,7 @@ fn an_election_follows_from_the_request_for_it() {
     assert_eq!((of(&led, 3, Some("a")), of(&free, 6, None)), ((5, false, true), (6, true, false)));
 }
 
-/// An operator reads the rule as one sentence, with its figures beside it.
+/// An operator sees the rule as one message, with its values next to it.
 /// Spec: QC-51.
 #[test]
 fn a_reason_is_a_sentence_with_its_figures() {

@@ -1,4 +1,4 @@
-//! How the leader lease is granted, changed and ended, and the requests to move it.
+//! Grants, changes and ends the leader lease, and handles switchover and failover requests.
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::{
@@ -52,24 +52,27 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// In synchronous modes the new leader alone is known to hold everything, from the very entry
-    /// that makes it the leader: what it acknowledges before it has named its own standbys would
-    /// else be lost to a member of the old set.
+    /// Makes the new leader the only member of the synchronous set, in the same entry that grants
+    /// the lease. Otherwise a member of the old set could be promoted and lose the commits that the
+    /// new leader acknowledges before it names its standbys.
     fn name_synchronous_leader(&mut self, copy: Option<CopyId>, timeline: u32) {
         let holder = self.lease.as_ref().and_then(|lease| self.name_of(lease.holder));
         let Some(leader) = holder.map(str::to_string) else { return };
-        // One without a number gets it when it is promoted.
+        // A data directory without a copy ID gets one when it is promoted.
         let copy = copy.filter(|copy| *copy != 0);
-        // One that was promoted by hand leads on where it is, which may be below a timeline that was reserved since.
-        // A member of before keys keeps the newest one here, and the state of all members has to be the same.
+        // A manually promoted server stays on its timeline, which may be lower than one that has
+        // been reserved since. A version without node keys uses the newest timeline here, and all
+        // members must have the same state.
         let is_told = timeline > 0 && self.has_keys();
         let timeline = if is_told { timeline } else { self.timeline };
-        // One that leads again was a standby meanwhile, and waits for none at first.
+        // A leader that is granted the lease again was a standby in between, and initially waits
+        // for no standby.
         let old = self.sync.take_if(|sync| sync.leader != leader || is_told && sync.timeline == 0);
         if let Some(sync) = old {
             self.sync = Some(sync.granted(leader, copy, timeline));
         } else if is_told {
-            // The timeline that an earlier grant reserved for it may be newer, and never have begun.
+            // The timeline that an earlier grant reserved for this leader may be newer and may
+            // never have started.
             self.sync.iter_mut().for_each(|sync| sync.timeline = sync.timeline.min(timeline));
         }
     }
@@ -130,7 +133,7 @@ impl ClusterState {
         })
     }
 
-    /// Remembers the lowest ttl that the configuration asks for under this lease.
+    /// Records the lowest ttl that the configuration has specified during this lease.
     pub(super) fn note_ttl(&mut self) {
         if self.lease.is_none() || self.config.is_none() {
             return;
@@ -142,7 +145,8 @@ impl ClusterState {
         }
     }
 
-    /// Without a leader the request counts at once: no member has to hand over first.
+    /// Stores a switchover or failover request. Without a leader it takes effect immediately,
+    /// because no member has to hand over first.
     pub(super) fn set_failover(&mut self, request: FailoverRequest) -> Outcome {
         let at_once = request.leader.is_none() && request.scheduled_at.is_none();
         self.failover_in_force = at_once && self.lease.is_none();
@@ -151,8 +155,9 @@ impl ClusterState {
         Outcome::Done
     }
 
-    /// The request that called the leader down is gone: from now on the pause keeps its lease, and its guard may have no
-    /// deadline. An end that was judged before must not land under a later request of that kind.
+    /// Handles the removal of the request that declared the leader down. The pause now preserves
+    /// that leader's lease again, and its guard may have no deadline. A lease expiry that was
+    /// evaluated earlier must not be applied under a later request of the same kind.
     fn keep_lease(&mut self) {
         let was_down = self.pause.as_mut().and_then(|pause| pause.leader_is_down.take());
         if was_down.is_some() {
@@ -160,8 +165,9 @@ impl ClusterState {
         }
     }
 
-    /// The operator answers for it that the leader is down: its lease runs out although the cluster is paused, and then
-    /// the candidate leads. A leader that is up after all hands over to it, as for any request.
+    /// Records the operator's assertion that the leader is down. Its lease then expires although
+    /// the cluster is paused, and the candidate becomes the leader. If the leader is in fact
+    /// running, it hands over to the candidate as for any other request.
     pub(super) fn replace_leader(&mut self, epoch: u64, candidate: String) -> Outcome {
         if !self.is_paused() {
             return Outcome::refused("the cluster is not paused: another one leads by itself");
@@ -173,14 +179,15 @@ impl ClusterState {
         })
     }
 
-    /// The request for a change of leader was made in the knowledge that this leader is down.
+    /// Returns true if the pending request was made with the assertion that the leader of this
+    /// epoch is down.
     fn is_replaced(&self, epoch: u64) -> bool {
         let pause = self.pause.as_ref();
         self.failover.is_some() && pause.is_some_and(|it| it.leader_is_down == Some(epoch))
     }
 
-    /// A leader was granted the lease: only a request that waits for its time, and means this very
-    /// leader, goes on waiting.
+    /// Clears the pending request after a grant, unless it is scheduled for later and names the new
+    /// leader.
     fn end_failover(&mut self) {
         let leader = self.leader().map(str::to_string);
         let executed = std::mem::take(&mut self.failover_in_force);

@@ -1,4 +1,4 @@
-//! Which grants the log takes, and what a lease changes from its grant to its end.
+//! Tests which grants are accepted, and how a lease changes the state from its grant to its end.
 use super::tests::{free, granted};
 use super::*;
 use crate::cluster::failover::last_leader::LastLeader;
@@ -6,7 +6,7 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{FailoverRequest, Member, Sync};
 use crate::postgres::wal::lsn::Lsn;
 
-/// Facts that the holder alone knows come from the holder only.
+/// Facts that only the lease holder knows are accepted only from the holder.
 /// Spec: SEC-9.
 #[test]
 fn only_the_holder_speaks_of_its_lease_and_only_oneself_of_oneself() {
@@ -35,7 +35,7 @@ fn only_the_holder_speaks_of_its_lease_and_only_oneself_of_oneself() {
     }
 }
 
-/// Daemons forget how far the leader was, and new ones never heard it. Promise P2.
+/// Restarted daemons forget the leader's WAL position, and new ones never knew it. Promise P2.
 #[test]
 fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
     let lease = Lease::new(1, 4, 6000, Purpose::Lead);
@@ -50,8 +50,7 @@ fn the_end_of_a_lease_keeps_how_far_its_holder_was() {
     assert_eq!(unknown.optime(&state, &state.timelines), Lsn(900));
 }
 
-/// A configuration that the operator changed before the grant stands in the log counts for the
-/// grant.
+/// A configuration change that is committed before the grant must apply to that grant.
 #[test]
 fn a_grant_judged_under_another_configuration_is_refused() {
     let decision = Decision {
@@ -126,7 +125,7 @@ fn a_grant_ends_a_request_unless_it_waits_for_its_time_with_this_leader() {
     assert_eq!(left("a", None, false), (false, false));
 }
 
-/// A late proposal would give the lease a ttl that its holder's guard is bound to no longer.
+/// A late proposal would give the lease a ttl that the holder's guard no longer enforces.
 #[test]
 fn the_ttl_of_a_lease_follows_the_configuration_and_its_holder() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Lead));
@@ -166,7 +165,8 @@ fn a_grant_needs_a_free_lease_the_next_number_and_a_member() {
     assert!(granted(&ClusterState { initialize, ..free() }, 5, 1, 0).is_none());
 }
 
-/// The arbiter takes it out next: a lease, or a place in the synchronous set, would belong to no member.
+/// The arbiter is about to remove the member, so its lease or its entry in the synchronous set
+/// would belong to a non-member.
 #[test]
 fn a_member_that_is_being_removed_neither_leads_nor_is_synchronous() {
     let state = ClusterState { removing: [(1, "a".to_owned())].into(), ..free() };
@@ -179,7 +179,7 @@ fn a_member_that_is_being_removed_neither_leads_nor_is_synchronous() {
     assert!(!named("a") && named("c"));
 }
 
-/// Commits that a new leader acknowledges before it names its standbys are on no other member.
+/// Commits that a new leader acknowledges before it names its standbys exist on no other member.
 #[test]
 fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
     let sync = Sync { leader: "a".into(), sync_standby: vec!["b".into()], ..Sync::default() };
@@ -194,8 +194,9 @@ fn a_new_leader_is_the_only_synchronous_member_from_its_grant_on() {
     assert_eq!(named(1, 7), sync, "it leads again");
 }
 
-/// Timelines 6 and 7 were reserved in vain, and a was promoted by hand to 5: the log took it for one that never led, and
-/// what it had acknowledged could be lost with it. Promise P2.
+/// Timelines 6 and 7 were reserved but never used, and member a was manually promoted to
+/// timeline 5. If it were treated as never having been the leader, its acknowledged commits could
+/// be lost. Promise P2.
 #[test]
 fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
     let sync = Some(Sync { leader: "b".into(), ..Sync::default() });
@@ -209,7 +210,8 @@ fn a_leader_made_by_hand_is_known_by_the_timeline_it_is_on() {
     assert_eq!(named(None), (7, 7), "as a member of before keys has it");
 }
 
-/// It was a standby meanwhile, and waits for none: those of before lack what it acknowledges first. Promise P2.
+/// The leader was a standby in between and waits for no standby, so its former standbys lack the
+/// first commits that it acknowledges. Promise P2.
 #[test]
 fn a_leader_that_leads_again_has_no_standby_at_first() {
     let named = |sync: &Sync| {
@@ -254,7 +256,8 @@ fn a_request_counts_at_once_only_without_a_leader() {
     assert!(!counts(Some("a"), None, false) && !counts(None, Some("later"), false));
 }
 
-/// The file may have been edited since the lease was granted: until the log knows, no shorter ttl counts.
+/// The configuration file may have been edited since the lease was granted. A shorter ttl does not
+/// apply until it is in the Raft log.
 #[test]
 fn a_new_cluster_counts_on_the_ttl_of_its_first_configuration() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
@@ -265,8 +268,8 @@ fn a_new_cluster_counts_on_the_ttl_of_its_first_configuration() {
     assert_eq!(state.lease.and_then(|lease| lease.lowest_ms), Some(3000));
 }
 
-/// Every daemon is started again, a standby that was far behind before the others: only the log knows what it lacks.
-/// Promise P2.
+/// If all daemons restart and a lagging standby comes up first, only the Raft log knows how much
+/// WAL it lacks. Promise P2.
 #[test]
 fn a_lease_that_is_given_back_leaves_the_end_of_the_wal() {
     let known = |shutdown: Option<Status>| {

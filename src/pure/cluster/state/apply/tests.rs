@@ -1,12 +1,13 @@
-//! Which entries of the log are refused.
+//! Tests which Raft log entries are refused.
 use super::*;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{FailoverRequest, Member, Pause};
 use crate::postgres::wal::lsn::Lsn;
 
-/// A first attempt restored a backup and began timeline 2; the second one ran initdb. Every position on
-/// timeline 1 counted as left behind at the end of that backup, and any member could lead. Promise P2.
+/// The first attempt restored a backup and started timeline 2, and the second attempt ran initdb.
+/// If timeline 2 were remembered, every position on timeline 1 would be capped at the end of that
+/// backup, and any member could become the leader. Promise P2.
 #[test]
 fn a_failed_creation_leaves_no_timeline() {
     let lease = |epoch| Some(Lease::new(1, epoch, 6000, Purpose::Initialise));
@@ -25,7 +26,8 @@ fn a_failed_creation_leaves_no_timeline() {
     assert_eq!(state.status, Status::default());
 }
 
-/// A leader that never got anywhere had begun a timeline, and another one begins its own from before it.
+/// A leader started a timeline but made no progress, and the next leader branches off before that
+/// point.
 #[test]
 fn an_abandoned_timeline_leaves_the_history() {
     let mut state = ClusterState::default();
@@ -52,7 +54,8 @@ fn an_abandoned_timeline_leaves_the_history() {
     assert_eq!(kept, Some((4, Lsn(200))), "a member that is on it may lead");
 }
 
-/// The operator could not say any more that it was down, and a second primary on its timeline could lead.
+/// Otherwise the operator could no longer declare that leader down, and a second primary on its
+/// timeline could become the leader.
 #[test]
 fn the_last_leader_is_known_however_often_no_member_followed() {
     let decision = |winner: Option<&str>| Decision {
@@ -97,7 +100,7 @@ fn only_so_many_timelines_are_kept_as_the_configuration_says() {
     assert_eq!(kept, [3, 4]);
 }
 
-/// Rows of a way that was abandoned, and of a second switch from the same timeline, go.
+/// Rows of an abandoned branch, and of an earlier switch from the same timeline, are removed.
 #[test]
 fn the_history_holds_the_way_to_the_newest_timeline_alone() {
     let row = |timeline, lsn| HistoryRow { timeline, lsn: Lsn(lsn), ..row_of("x") };
@@ -151,7 +154,7 @@ fn a_request_comes_into_force_when_its_leader_hands_over() {
     assert_eq!(after(wants(Some("b"), Some("now")), None, true), (None, false), "carried out");
 }
 
-/// A member that lost its state directory comes back under another id, at the address that it had.
+/// A member that lost its state directory returns with a new ID at its previous address.
 #[test]
 fn a_name_belongs_to_one_member_or_to_its_later_self() {
     let member = |name: &str, at: &str| Member {
@@ -169,7 +172,8 @@ fn a_name_belongs_to_one_member_or_to_its_later_self() {
     assert!(matches!(says(3, "c", "three"), Outcome::Refused(_)), "no member");
 }
 
-/// At its address, too: while that one is down, the arbiter would remove it as the former self of this one.
+/// This holds even at the other member's address. While that member is down, the arbiter would
+/// otherwise remove it as an earlier incarnation of the renamed one.
 /// Spec: SEC-9.
 #[test]
 fn no_member_takes_the_name_of_another() {
@@ -189,7 +193,7 @@ fn no_member_takes_the_name_of_another() {
     assert!(says(1, "c", "one") && says(1, "a", "two"));
 }
 
-/// Without one any node could take its place.
+/// Without a key, any node could claim the member's identity.
 #[test]
 fn a_key_is_replaced_and_never_forgotten() {
     let key = |number: u8| Some(NodeKey([number; 32]));
@@ -238,7 +242,7 @@ pub(super) fn granted(
     (state.apply(9, grant) == Outcome::Done).then_some(state)
 }
 
-/// A cluster of a and b without a leader.
+/// Returns a cluster with members a and b and no leader.
 pub(super) fn free() -> ClusterState {
     let members = [(1, "a"), (2, "b")]
         .map(|(id, name)| (id, Member { name: name.into(), ..Member::default() }));
@@ -285,7 +289,7 @@ fn each_failure_to_create_the_cluster_is_counted_and_another_may_try() {
     assert!(matches!(state.apply(9, config), Outcome::Refused(_)), "there is no cluster");
 }
 
-/// Proposed again by a node that died before it had the answer.
+/// A node that crashed before it received the outcome proposes the command again.
 #[test]
 fn a_cluster_is_created_once() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
@@ -298,7 +302,7 @@ fn a_cluster_is_created_once() {
     assert_eq!(state.config, None, "nothing changes by that");
 }
 
-/// Two operators edit it at the same time: the second is told.
+/// If two operators edit the configuration concurrently, the second one gets an error.
 #[test]
 fn a_configuration_replaces_only_the_one_that_was_read() {
     let state = ClusterState { config: Some(Value::Null), config_version: 7, ..free() };
@@ -309,7 +313,8 @@ fn a_configuration_replaces_only_the_one_that_was_read() {
     assert_eq!([None, Some(7), Some(6)].map(sets), [true, true, false]);
 }
 
-/// The grant of a leader that only follows reserves none. One that is begun twice is two timelines.
+/// A grant to a standby leader reserves no timeline. Reusing a timeline ID would create two
+/// different timelines with the same ID.
 #[test]
 fn a_reserved_timeline_stays_reserved() {
     let reserved = |timeline| {
