@@ -1,4 +1,4 @@
-//! `POST /switchover` and `POST /failover`: the checks before, and the outcome after.
+//! Validates `POST /switchover` and `POST /failover` requests and determines their outcome.
 use serde_json::{Map, Value};
 
 use super::schedule;
@@ -19,7 +19,7 @@ mod replacement;
 pub use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, patience_s, unknown};
 
-/// The endpoint that was called; a failover that names the leader becomes a switchover.
+/// The endpoint that was called. A failover that names the leader is treated as a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Switchover,
@@ -42,18 +42,20 @@ impl Action {
     }
 }
 
-/// A request that passed the checks.
+/// A request that passed validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Accepted {
-    /// The kind of the request, for the answer's text.
+    /// The kind of request, which determines the wording of the response.
     pub action: Action,
-    /// The request to put into the log.
+    /// The request to append to the Raft log.
     pub request: FailoverRequest,
-    /// The lease of the leader that is down by the operator's word; `None`: the request names none.
+    /// The lease epoch of the leader that the operator declared down, or `None` if the request
+    /// declares no leader down.
     pub replaces: Option<u64>,
 }
 
-/// First match wins, in Patroni's order. `now_epoch_s` is the wall clock, for schedules only.
+/// Validates a request. The checks run in Patroni's order, and the first failure is returned.
+/// `now_epoch_s` is the wall-clock time and is used only for scheduled requests.
 pub fn check(
     snapshot: &Snapshot,
     action: Action,
@@ -101,7 +103,8 @@ pub fn check(
     Ok(Accepted { action, request, replaces: None })
 }
 
-/// A text value; empty and null count as absent, other types are refused.
+/// Returns the string value of `key`. An empty string or null is treated as absent, and other types
+/// are rejected.
 fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> {
     match body.get(key) {
         None | Some(Value::Null) => Ok(None),
@@ -111,7 +114,8 @@ fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> 
     }
 }
 
-/// In a pause nobody is chosen, and nothing happens later.
+/// Rejects scheduled switchovers and requests without a candidate. A paused cluster neither chooses
+/// a leader nor runs scheduled actions.
 fn in_pause(
     action: Action,
     candidate: &Option<String>,
@@ -145,7 +149,7 @@ fn required(
     Err(Answer::new(400, text))
 }
 
-/// Fails when the named candidate is no member that could ever lead.
+/// Returns an error if the named candidate is not a member or is a witness.
 fn exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
     let member = candidate.map(|name| snapshot.view.cluster.member_named(name));
     match member {
@@ -156,8 +160,8 @@ fn exists(snapshot: &Snapshot, candidate: Option<&str>) -> Result<(), Problem> {
     }
 }
 
-/// Fails when no change of the facts could make a scheduled one possible: the rest is judged when it
-/// is due.
+/// Rejects a scheduled switchover that no change of the facts could make possible. The remaining
+/// checks run when the switchover is due.
 fn conceivable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Problem> {
     let cluster = &snapshot.view.cluster;
     if request.leader.as_deref().is_some_and(|name| cluster.member_named(name).is_none()) {
@@ -172,7 +176,8 @@ fn conceivable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Pro
     }
 }
 
-/// Fails while another one is scheduled: it would be forgotten without a word.
+/// Returns an error if a different switchover is already scheduled, because the new request would
+/// silently replace it.
 fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
     let standing = snapshot.view.cluster.failover.as_ref().filter(|standing| *standing != request);
     let Some((standing, at)) =
@@ -190,7 +195,7 @@ fn none_stands(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Ans
     Err(Answer::new(409, text))
 }
 
-/// Fails, with the sentence of Patroni's refusal, when it cannot be done now.
+/// Checks that the request can be carried out now. Errors use Patroni's wording.
 fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> Result<(), Problem> {
     let (leader, candidate) = (request.leader.as_deref(), request.candidate.as_deref());
     let cluster = &snapshot.view.cluster;
@@ -231,8 +236,9 @@ fn possible(snapshot: &Snapshot, action: Action, request: &FailoverRequest) -> R
     }
 }
 
-/// In a pause the lease of a leader that is not heard ends by no time, because its PostgreSQL may run on; and one whose
-/// PostgreSQL was stopped hands over to no other member.
+/// Checks that the leader of a paused cluster can hand over. During a pause the lease of an
+/// unreachable leader never expires, because its PostgreSQL may still be running. A leader whose
+/// PostgreSQL was stopped does not hand over either.
 fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
     let cluster = &snapshot.view.cluster;
     let Some(lease) = cluster.lease.as_ref().filter(|_| cluster.is_paused()) else { return Ok(()) };
@@ -263,8 +269,8 @@ fn other_members<'a>(snapshot: &Snapshot<'a>) -> Vec<&'a str> {
     all.map(|member| member.name.as_str()).filter(|name| Some(*name) != leader).collect()
 }
 
-/// The reason why the arbiter would take none of these, if the leader stopped now; `None`: it would
-/// take one.
+/// Returns the reason why the arbiter would choose none of `names` if the leader stopped now, or
+/// `None` if one of them is eligible.
 fn why_none_may_lead(
     snapshot: &Snapshot,
     request: &FailoverRequest,
@@ -281,7 +287,8 @@ fn why_none_may_lead(
     Some(why)
 }
 
-/// What the arbiter would say of each member with data but the leader, if that stopped now.
+/// Returns the eligibility of each member except the leader and the witnesses, as the arbiter would
+/// evaluate it if the leader stopped now.
 pub fn verdicts<'a>(
     snapshot: &Snapshot<'a>,
     request: &FailoverRequest,

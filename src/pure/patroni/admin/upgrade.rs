@@ -1,14 +1,15 @@
-//! The feature level of a cluster, which is the first version that can read its state, and the end of an upgrade
-//! (CON-22): from then on no member can go back to the version before.
+//! Reports the feature level of a cluster and finalizes upgrades (CON-22). The feature level is the
+//! earliest version that can read the cluster state. After finalization, no member can be
+//! downgraded to the previous version.
 use serde_json::{Value, json};
 
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// The answer once it is done.
+/// The response for a finalized upgrade.
 pub const FINAL: &str = "the upgrade is final: no member can go back to an earlier version";
 
-/// The part of `/members` that is about versions.
+/// Returns the version information in `/members`.
 pub fn body(snapshot: &Snapshot) -> Value {
     let cluster = &snapshot.view.cluster;
     let why = cluster.check_takes_keys().err();
@@ -26,10 +27,10 @@ pub fn body(snapshot: &Snapshot) -> Value {
     })
 }
 
-/// Checks that an upgrade may be made final now.
+/// Checks that the upgrade can be finalized now.
 ///
 /// # Errors
-/// The reason why not, in one sentence; 200 where there is nothing to do.
+/// Returns a response with the reason, or with status 200 if the upgrade is already final.
 pub fn may_end(snapshot: &Snapshot) -> Result<(), Answer> {
     let cluster = &snapshot.view.cluster;
     if cluster.has_keys() {
@@ -49,7 +50,8 @@ mod tests {
     use crate::config::{Dynamic, load};
     use crate::view::{LocalView, View};
 
-    /// What is said, and the code of the answer to an order, where the members run these versions.
+    /// Returns the status text and the response code of a finalize request for members that run
+    /// `versions`.
     fn told(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
         let mut view = View { now: 9_000, own_id: 1, ..View::default() };
         view.raft.quorum_at = 9_000;

@@ -1,5 +1,6 @@
-//! `/tokens`: join tokens, by what the log knows of them (SEC-14). No secret passes here: a client
-//! keeps that of the token it asks for, and sends the public half of the key that follows from it.
+//! Serves `/tokens`: the join tokens recorded in the replicated state (SEC-14). No secret passes
+//! through this endpoint. The client keeps the token's secret and sends only the public key derived
+//! from it.
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -20,23 +21,23 @@ struct Wanted {
     uses: u32,
 }
 
-/// The members as a new token names them.
+/// The response to a token request, which identifies the members that a joining node contacts.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Issuers {
-    /// The token's, by which it is listed and revoked.
+    /// The token ID, used to list and revoke the token.
     pub id: String,
-    /// Time of its end, ISO 8601.
+    /// Expiration time in ISO 8601 format.
     pub until: String,
     /// The voters' keys.
     pub keys: Vec<NodeKey>,
-    /// The voters' raft addresses.
+    /// The voters' Raft addresses.
     pub addresses: Vec<String>,
 }
 
-/// The token that is asked for, and the answer once the log has it.
+/// Returns the requested token and the response to send once the token is committed.
 ///
 /// # Errors
-/// The request cannot be read, or the members have no keys yet.
+/// Returns an error if the request is malformed or the members have no keys yet.
 pub fn wanted(
     snapshot: &Snapshot,
     request: Map<String, Value>,
@@ -62,7 +63,7 @@ pub fn wanted(
     Ok((token, issuers))
 }
 
-/// The body of `GET /tokens`, the newest last.
+/// Returns the body of `GET /tokens`, with the newest token last.
 pub fn body(cluster: &ClusterState, now_s: u64) -> Value {
     let row = |token: &IssuedToken| {
         json!({"id": token.id(), "role": token.role, "uses_left": token.uses, "until": token.until(),
@@ -71,10 +72,10 @@ pub fn body(cluster: &ClusterState, now_s: u64) -> Value {
     json!({"tokens": cluster.tokens.iter().map(row).collect::<Vec<Value>>()})
 }
 
-/// The key of the token that an operator names by its id.
+/// Returns the key of the token with the given ID.
 ///
 /// # Errors
-/// There is none.
+/// Returns a 404 response if no such token exists.
 pub fn named(cluster: &ClusterState, id: &str) -> Result<NodeKey, Answer> {
     let named = cluster.tokens.iter().find(|token| token.id() == id);
     named.map(|token| token.key).ok_or_else(|| Answer::new(404, format!("there is no token {id}")))

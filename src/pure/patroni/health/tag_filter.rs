@@ -1,7 +1,8 @@
-//! The comparison of a query parameter with a tag.
+//! Compares a query parameter with a tag.
 use serde_json::Value;
 
-/// `?tag_X=wanted` against the tag's value: text as it stands, anything else in lower case.
+/// Returns true if `?tag_X=wanted` matches the tag's value. Strings are compared exactly; other
+/// values are first converted to lowercase text.
 pub fn matches(tag: Option<&Value>, wanted: &str) -> bool {
     match tag {
         None | Some(Value::Null) => false,

@@ -16,7 +16,7 @@ pub(super) fn refusal(snapshot: &Snapshot, request: &FailoverRequest) -> Option<
     describe(&found).filter(|_| found.len() == eligible.len())
 }
 
-/// Returns the reason why the leader has cancelled `request`, if the reports show one.
+/// Returns the reason why the leader has canceled `request`, if the members' reports show one.
 pub(super) fn cancellation(view: &View, request: &FailoverRequest) -> Option<String> {
     describe(&obstacles(view, request))
 }

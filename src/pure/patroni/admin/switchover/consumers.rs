@@ -1,5 +1,5 @@
-//! Consumers of logical decoding that a switchover would cut off: the next leader lacks their slots, and they would have
-//! to begin anew.
+//! Rejects a switchover that would disconnect logical decoding consumers permanently. If the next
+//! leader lacks their slots, the consumers have to resynchronize from scratch.
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::state::FailoverRequest;
 use crate::patroni::Answer;
@@ -7,8 +7,9 @@ use crate::patroni::snapshot::{Snapshot, answering};
 
 use super::verdicts;
 
-/// Fails where that would happen at each member that may lead, or at the one that is named. Of the slots those count
-/// that the leader has: a consumer of any other one has nothing to lose.
+/// Returns an error if the named candidate, or every eligible member if none is named, lacks a
+/// ready copy of a logical slot. Only slots that exist on the leader are considered, because the
+/// consumer of any other slot has nothing to lose.
 pub fn go_on(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
     let leads = snapshot.view.cluster.lease.as_ref().map(|lease| lease.holder);
     let leader = leads.and_then(|id| snapshot.heard(id)).and_then(|heard| answering(&heard.facts));

@@ -1,18 +1,18 @@
-//! The outcome of an accepted request, for the caller that waits for it.
+//! Determines the outcome of an accepted request for the client that waits for it.
 use super::{Accepted, Action, candidates};
 use crate::patroni::Answer;
 use crate::view::View;
 
-/// Time in seconds that the caller waits for the outcome.
+/// Returns how long the client waits for the outcome, in seconds.
 pub fn patience_s(loop_wait_ms: u64) -> u64 {
     2 * (loop_wait_ms / 1000).max(10)
 }
 
-/// The outcome so far; `None`: it is open. `settled` means that the request was seen in the log and
-/// is gone since.
+/// Returns the outcome, or `None` if the request is still in progress. `settled` means that the
+/// request appeared in the replicated state and has since been removed.
 ///
-/// The new leader must accept writes before it counts (in a standby cluster it never does): a
-/// client that learns of the success connects at once.
+/// Success is reported only when the new leader accepts writes, because the client connects
+/// immediately afterwards. A standby cluster is exempt, because its leader never accepts writes.
 pub fn outcome(
     view: &View,
     accepted: &Accepted,
@@ -45,7 +45,7 @@ fn serves(view: &View, leader: &str) -> bool {
     standby || heard.is_some_and(|heard| heard.facts.is_writable())
 }
 
-/// The answer when the wait is over without an outcome.
+/// Returns the response for a wait that timed out without an outcome.
 pub fn unknown(action: Action, waited_s: u64) -> Answer {
     let text = format!(
         "{} status unknown after {waited_s} seconds; operation may still be in progress",

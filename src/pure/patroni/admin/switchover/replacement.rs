@@ -1,4 +1,5 @@
-//! A failover in a pause, in place of a leader that is not heard: the operator answers for it that it is down.
+//! Validates a failover that replaces an unreachable leader during a pause. The operator is
+//! responsible for ensuring that the leader is down.
 use serde_json::{Map, Value};
 
 use super::{Accepted, Action, check};
@@ -6,7 +7,8 @@ use crate::cluster::RaftId;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// The same checks as without a leader; `down` is the one that the operator names.
+/// Validates the request as if the cluster had no leader. `down` is the leader that the operator
+/// declared down.
 pub fn in_place_of(
     snapshot: &Snapshot,
     down: &str,
@@ -17,7 +19,7 @@ pub fn in_place_of(
     body.remove("leader_is_down");
     let cluster = &snapshot.view.cluster;
     let Some(lease) = &cluster.lease else {
-        // It has given its lease back.
+        // The leader has already released its lease.
         return check(snapshot, action, &body, now_epoch_s);
     };
     let leader = cluster.name_of(lease.holder).unwrap_or_default();
@@ -60,7 +62,7 @@ pub fn in_place_of(
     Ok(Accepted { replaces: Some(lease.epoch), ..accepted })
 }
 
-/// The timeline of a member that accepts writes, by the last that was heard of it.
+/// Returns the timeline of a member that accepted writes according to its last report.
 fn writes_on(snapshot: &Snapshot, id: RaftId) -> Option<u32> {
     let sql = snapshot.view.facts.get(&id)?.facts.sql.as_ref()?;
     (!sql.in_recovery).then_some(sql.timeline)
