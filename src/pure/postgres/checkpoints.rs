@@ -1,17 +1,20 @@
-//! How many checkpoints go before a planned stop of a primary.
+//! Decides how many checkpoints to run before a planned stop of a primary.
 //!
-//! Clients wait for the shutdown checkpoint, which writes all that they have changed since the one before it began. After
-//! a long one that is much; another is shorter, and leaves less. Source: the rounds of a live migration, Clark et al.,
-//! NSDI 2005.
+//! Clients wait for the shutdown checkpoint, which writes everything that changed since the
+//! previous checkpoint started. A long checkpoint leaves many dirty pages behind; a further
+//! checkpoint is shorter and leaves fewer. Source: the pre-copy rounds of live migration, Clark et
+//! al., NSDI 2005.
 
-/// Time in ms from the begin of the first after which no further one is waited for: half of a switchover's limit.
+/// Time in ms after the start of the first checkpoint beyond which no further checkpoint is
+/// awaited. It is half of the switchover timeout.
 pub const REPEAT_MS_MAX: u64 = 60_000;
-/// A shorter checkpoint leaves too little for another one.
+/// A checkpoint shorter than this leaves too few dirty pages to justify another.
 const LONG_MS: u64 = 200;
 const COUNT_MAX: usize = 4;
 
-/// True where another checkpoint should follow those that `took` so many ms each. Each makes PostgreSQL log whole pages
-/// again, so none follows one that has not halved the time.
+/// Returns true if another checkpoint should run, given the durations of the previous ones in ms.
+/// Each checkpoint causes a new round of full-page writes, so the series stops when a checkpoint
+/// fails to halve the duration.
 pub fn is_worth_another(took: &[u64]) -> bool {
     let (last, has_halved) = match *took {
         [] => return true,

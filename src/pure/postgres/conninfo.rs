@@ -1,13 +1,13 @@
-//! Connection strings and password files in libpq's own notation. A connection string never
-//! holds a password: that is what the password file is for.
+//! Formats and parses libpq connection strings and password files. Passwords go into the password
+//! file and never into a connection string.
 use super::connection_security::sslmode;
 use super::version::Version;
 use crate::config::{HostPort, PgUser};
 use crate::keepalive;
 use crate::problem::Problem;
 
-/// `key=value …`; white space, quotes and backslashes of values are escaped, pairs with an empty
-/// value are left out.
+/// Formats `key=value` pairs as a connection string. White space, quotes and backslashes in values
+/// are escaped, and pairs with an empty value are omitted.
 pub fn conninfo<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let shown = pairs.into_iter().filter(|(_, value)| !value.is_empty());
     shown.map(|(key, value)| format!("{key}={}", escaped(value))).collect::<Vec<_>>().join(" ")
@@ -24,12 +24,12 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// White space as libpq counts it, in the C locale.
+/// Returns true for characters that libpq treats as white space in the C locale.
 fn is_space(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
 
-/// Reads `key=value` pairs as libpq does, quotes and backslashes included.
+/// Parses `key=value` pairs as libpq does, including quotes and backslashes.
 pub fn parse_conninfo(text: &str) -> Result<Vec<(String, String)>, Problem> {
     let mut pairs = Vec::new();
     let mut rest = text.trim_start_matches(is_space);
@@ -48,7 +48,7 @@ pub fn parse_conninfo(text: &str) -> Result<Vec<(String, String)>, Problem> {
     Ok(pairs)
 }
 
-/// One value and what follows it.
+/// Parses one value and returns it with the remaining text.
 fn value(text: &str) -> Result<(String, &str), Problem> {
     let quoted = text.starts_with('\'');
     let body = if quoted { &text[1..] } else { text };
@@ -70,16 +70,16 @@ fn value(text: &str) -> Result<(String, &str), Problem> {
     if quoted { Err("the connection string has an open quote".into()) } else { Ok((out, "")) }
 }
 
-/// A user's own keywords as far as `version` knows them.
+/// Returns the user's connection options that the libpq of `version` supports.
 fn options(user: &PgUser, version: Version) -> impl Iterator<Item = (&str, &str)> {
     let all = user.options.iter().map(|(k, v)| (k.as_str(), v.as_str()));
     all.filter(move |(k, _)| version.knows_keyword(k))
 }
 
-/// The connection string for a server as `user`: `dbname user host port …`, without a password and
-/// without `sslpassword`, so that it may stand in an argument. The host may be a list separated by
-/// commas, or the directory of a socket. The string enables TCP keepalives and limits the time for
-/// connecting.
+/// Returns the connection string `dbname user host port …` for connecting as `user`. It omits the
+/// password and `sslpassword`, so it is safe as a command-line argument. The host may be a
+/// comma-separated list or a socket directory. The string enables TCP keepalives and sets a
+/// connection timeout.
 pub fn user_conninfo(
     user: &PgUser,
     address: &HostPort,
@@ -102,22 +102,22 @@ pub fn user_conninfo(
 /// The settings of a standby's connection to `upstream`.
 #[derive(Clone, Debug)]
 pub struct PrimaryConninfo<'a> {
-    /// The server to stream from, or several hosts with commas.
+    /// The server to stream from, or a comma-separated list of hosts.
     pub upstream: &'a HostPort,
-    /// The account for replication.
+    /// The replication role.
     pub user: &'a PgUser,
-    /// Name of a database for the connection string; streaming itself needs none.
+    /// Database name for the connection string. Streaming replication itself does not need it.
     pub database: &'a str,
-    /// The password file; `None`: the user has no password.
+    /// The password file, or `None` if the user has no password.
     pub passfile: Option<&'a str>,
-    /// The member's name, by which the primary knows this standby.
+    /// The member name, which identifies this standby on the primary.
     pub application_name: &'a str,
-    /// Version of the standby, whose libpq reads the text.
+    /// Version of the standby, whose libpq parses the string.
     pub version: Version,
 }
 
 impl PrimaryConninfo<'_> {
-    /// The value of primary_conninfo, always with the same order of keys.
+    /// Returns the value of primary_conninfo. The order of the keys is always the same.
     pub fn text(&self) -> String {
         let port = self.upstream.port.to_string();
         let limits = keepalive::libpq_keywords();
@@ -135,7 +135,8 @@ impl PrimaryConninfo<'_> {
             ("sslmode", sslmode(&self.user.options)),
         ];
         pairs.extend(own.iter().filter(|(key, _)| !placed.contains(key)));
-        // Of several hosts the one that is to be followed is the primary; one host is taken as is.
+        // With several hosts, connect to the primary among them. A single host is accepted in any
+        // role.
         let several = self.upstream.host.contains(',');
         pairs.push(("target_session_attrs", if several { "read-write" } else { "" }));
         pairs.extend([
@@ -149,8 +150,8 @@ impl PrimaryConninfo<'_> {
     }
 }
 
-/// The lines of a password file for `user` at `address`: one for each host of a list; the directory
-/// of a socket gets one for `localhost` too. Empty without a password.
+/// Returns the password file lines for `user` at `address`, one per host. A socket directory gets
+/// an additional line for `localhost`. The result is empty if the user has no password.
 pub fn pgpass(user: &PgUser, address: &HostPort) -> String {
     let Some(password) = &user.password else { return String::new() };
     let mut text = String::new();
@@ -166,7 +167,8 @@ pub fn pgpass(user: &PgUser, address: &HostPort) -> String {
     text
 }
 
-/// A field of the password file; the database (the third) is the wildcard itself.
+/// Escapes a password file field. The third field, the database, is the wildcard and stays
+/// unescaped.
 fn field(index: usize, text: &str) -> String {
     if index == 2 { text.to_string() } else { text.replace('\\', "\\\\").replace(':', "\\:") }
 }

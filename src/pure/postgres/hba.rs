@@ -1,16 +1,18 @@
-//! pg_hba.conf and pg_ident.conf: the whole file, never a patch.
+//! Generates and parses pg_hba.conf and pg_ident.conf. The files are always written in full, never
+//! patched.
 pub mod login;
 pub(crate) mod options;
 pub(crate) mod rule;
 
 use super::version::{Feature, Version};
 
-/// Words before the name of a file or a directory of rules. Only behind the last one may it be missing.
+/// Directives that include a file or directory of rules. Only the last directive tolerates a
+/// missing file.
 const INCLUDES: [&str; 3] = ["include", "include_dir", "include_if_exists"];
 const HEADER: &str = "# Written by Surus and overwritten at the next change: \
                       set postgresql.pg_hba or postgresql.pg_ident instead.\n";
 
-/// The whole text of pg_hba.conf or pg_ident.conf.
+/// Returns the complete text of pg_hba.conf or pg_ident.conf.
 pub fn file_text(lines: &[String]) -> String {
     let mut text = String::from(HEADER);
     for line in lines {
@@ -20,13 +22,13 @@ pub fn file_text(lines: &[String]) -> String {
     text
 }
 
-/// True when Surus has written the file.
+/// Returns true if Surus wrote the file.
 pub fn is_ours(text: &str) -> bool {
     text.starts_with(HEADER)
 }
 
-/// A pg_hba.conf that admits this machine without a password, and no other client. `addresses` are
-/// its own, besides the loopback ones.
+/// Returns a pg_hba.conf that trusts connections from this host and admits no other client.
+/// `addresses` are the host's addresses other than loopback.
 pub fn trusting(superuser: &str, replication: &str, addresses: &[String]) -> String {
     let users: Vec<String> = [superuser, replication]
         .iter()
@@ -47,13 +49,13 @@ pub fn trusting(superuser: &str, replication: &str, addresses: &[String]) -> Str
     text
 }
 
-/// Entries of pg_hba that no PostgreSQL can read: with one of them in its file a server goes on
-/// with the rules it has, and does not start again.
+/// Returns the pg_hba entries that no PostgreSQL version can parse. With such an entry in the file,
+/// a running server keeps its current rules and fails at the next start.
 pub fn unreadable(entries: &[String]) -> Vec<&str> {
     unreadable_where(entries, None)
 }
 
-/// The same for a server of this version.
+/// Like [`unreadable`], but for a server of the given version.
 pub fn unreadable_to(entries: &[String], version: Version) -> Vec<&str> {
     unreadable_where(entries, Some(version))
 }
@@ -75,7 +77,7 @@ fn unreadable_where(entries: &[String], version: Option<Version>) -> Vec<&str> {
             }
         }
     }
-    // An entry may end in one that goes on and hold a bad line before it.
+    // An entry may already be listed, if it has an invalid line before its final, continued line.
     if let Some((first, _)) = pending.filter(|(at, text)| !is_readable(text) && !bad.contains(at)) {
         bad.push(first);
     }
@@ -89,14 +91,15 @@ fn is_readable(line: &str, version: Option<Version>) -> bool {
         return version.is_none_or(|version| version.has(Feature::HBA_INCLUDES));
     }
     let Some((_, options)) = rule::method_and_options(&fields) else { return false };
-    // Options may be parted by commas as well, and their values hold some between quotes.
+    // Options may also be separated by commas, and quoted option values may contain commas.
     let before = fields.len() - options.len();
     let options = lists(line).into_iter().skip(before).flatten().map(|word| word.text);
     let fields: Vec<String> = fields[..before].iter().cloned().chain(options).collect();
     rule::is_readable(&fields, version)
 }
 
-/// Files that a rule names for its databases or users (`@admins`), and what it includes, as they are written there.
+/// Returns the files that a rule references for its databases or users (`@admins`) or includes,
+/// spelled as in the rule.
 pub fn named_files(entry: &str) -> Vec<String> {
     let lines = || entry.split(['\n', '\r']);
     let words = lines().flat_map(lists).flatten();
@@ -109,11 +112,11 @@ pub fn named_files(entry: &str) -> Vec<String> {
     named.chain(included).collect()
 }
 
-/// One word of a rule.
+/// One token of a rule.
 pub(super) struct Word {
-    /// The word, without its quotes.
+    /// The token without its quotes.
     pub text: String,
-    /// It began with a quote: `"all"` is a name.
+    /// Whether the token starts with a quote. A quoted `"all"` is a name, not a keyword.
     pub is_quoted: bool,
 }
 
@@ -123,14 +126,14 @@ impl Word {
     }
 }
 
-/// The fields of one line as PostgreSQL's `next_token` cuts them: blanks part them, commas join
-/// lists, between double quotes both are letters, and `#` is one, too.
+/// Splits a line into fields as PostgreSQL's `next_token` does. Blanks separate fields and commas
+/// join list items. Inside double quotes, blanks, commas and `#` are ordinary characters.
 pub(super) fn fields(line: &str) -> Vec<String> {
     let texts = |list: Vec<Word>| list.into_iter().map(|word| word.text).collect::<Vec<_>>();
     lists(line).into_iter().map(|list| texts(list).join(",")).collect()
 }
 
-/// The same fields, each as the words of its list.
+/// Like [`fields`], but returns each field as a list of tokens.
 pub(super) fn lists(line: &str) -> Vec<Vec<Word>> {
     let mut lists = Vec::new();
     let mut rest = line;
@@ -151,8 +154,8 @@ fn after_blanks(line: &str) -> &str {
     line.trim_start_matches([' ', '\t', '\r', ','])
 }
 
-/// The first token, whether a comma ended it, and what follows. Nothing before the end or a
-/// comment.
+/// Returns the first token, whether a comma terminated it, and the remaining text. Returns `None`
+/// at the end of the line or at a comment.
 fn token(line: &str) -> Option<(String, bool, &str)> {
     let start = after_blanks(line);
     let (mut text, mut in_quote, mut was_quote, mut any) = (String::new(), false, false, false);
@@ -175,8 +178,8 @@ fn token(line: &str) -> Option<(String, bool, &str)> {
     any.then_some((text, false, ""))
 }
 
-/// Lines that admit Surus while a restored cluster still has unknown passwords: the local socket
-/// and the host's own addresses, for the users that Surus itself uses, without password.
+/// Returns rules that admit Surus while the passwords of a restored cluster are still unknown. They
+/// trust the roles that Surus uses, on the local socket and the host's own addresses.
 pub fn trust_lines(superuser: &str, replication: &str, addresses: &[String]) -> Vec<String> {
     let superuser = if superuser.is_empty() { "all".to_string() } else { quoted(superuser) };
     let mut lines = vec![
@@ -233,7 +236,7 @@ mod tests {
         assert_eq!(unreadable(&lines("local all all trust \\")), [""; 0], "nothing follows");
     }
 
-    /// A server before 16 that has such a line does not start again.
+    /// A server older than 16 fails to start with such a line.
     #[test]
     fn files_are_included_from_postgresql_16_on() {
         let lines = ["include more.conf", "local all all trust", "include_if_exists x # y"];
@@ -245,7 +248,7 @@ mod tests {
         assert_eq!(unreadable_to(&two, Version::major_release(16)), two, "no kind of rule");
     }
 
-    /// A server of 13 takes each of the two for a rule, and does not start again.
+    /// PostgreSQL 13 parses each of the two lines as a rule and fails to start.
     #[test]
     fn lines_are_continued_from_postgresql_14_on() {
         let lines = ["local all,\\", "postgres all peer"].map(str::to_owned);
@@ -253,7 +256,8 @@ mod tests {
         assert_eq!([13, 14].map(bad), [2, 0]);
     }
 
-    /// A rule that closes a database was left out because of the `#` in its name.
+    /// A rule that rejects connections to a database must not be dropped because the database name
+    /// contains `#`.
     #[test]
     fn quotes_commas_and_comments_are_cut_as_postgresql_does() {
         let cut = |line: &str| fields(line).join("|");

@@ -1,4 +1,5 @@
-//! Facts about PostgreSQL as values and text; nothing here runs anything.
+//! PostgreSQL's file formats, settings and rules as plain values. Nothing in this module performs
+//! I/O or runs a command.
 pub mod checkpoints;
 pub mod connection_security;
 pub mod conninfo;

@@ -1,10 +1,11 @@
-//! The name of a member's replication slot, which every node must work out alike.
+//! Derives the name of a member's replication slot. Every node must compute the same name.
 
-/// PostgreSQL's limit for names, in bytes.
+/// PostgreSQL's maximum identifier length in bytes.
 pub const NAME_LENGTH_MAX: usize = 63;
 
-/// A member's name as a slot's name: lower case, `-` and `.` become `_`, any other character its
-/// code point as `uNNNN`; 63 characters at most. Different names may collide: see [`share_a_name`].
+/// Converts a member name to a slot name. Letters are lowercased, `-` and `.` become `_`, and any
+/// other invalid character becomes its code point as `uNNNN`. The result has at most 63 characters.
+/// Different names may collide; see [`share_a_name`].
 pub fn slot_name(member: &str) -> String {
     let stays = |b: u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_');
     if member.len() <= NAME_LENGTH_MAX && member.bytes().all(stays) {
@@ -22,8 +23,8 @@ pub fn slot_name(member: &str) -> String {
     name
 }
 
-/// The reason why PostgreSQL would show a member of this name under another one: it cuts names
-/// after 63 bytes, and in `application_name` it shows `?` for every character that is not ASCII.
+/// Returns the reason why PostgreSQL would alter this member name, if any. PostgreSQL truncates
+/// names to 63 bytes and replaces non-ASCII characters in `application_name` with `?`.
 pub fn unfit_name(member: &str) -> Option<String> {
     if member.len() > NAME_LENGTH_MAX {
         return Some(format!(
@@ -39,8 +40,8 @@ pub fn unfit_name(member: &str) -> Option<String> {
     })
 }
 
-/// PostgreSQL could not tell two members of these names apart: their slots have one name, or they
-/// differ in upper and lower case only.
+/// Returns true if PostgreSQL could not distinguish two members, because they have the same slot
+/// name or their names differ only in case.
 pub fn share_a_name(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || slot_name(one) == slot_name(other)
 }

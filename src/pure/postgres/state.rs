@@ -1,7 +1,7 @@
-//! The words in which Patroni describes one PostgreSQL: its state and its role.
+//! Patroni's terms for the state and role of a PostgreSQL server.
 use serde::{Deserialize, Serialize};
 
-/// Patroni's state strings; the discriminants are its metric numbers and never change.
+/// Patroni's state strings. The discriminants are Patroni's metric values and must never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PgState {
     #[serde(rename = "initializing new cluster")]
@@ -56,7 +56,7 @@ impl PgState {
         PgState::Crashed,
     ];
 
-    /// The string clients match on.
+    /// Returns the state string that clients match on.
     pub fn text(self) -> &'static str {
         match self {
             PgState::Initializing => "initializing new cluster",
@@ -77,13 +77,13 @@ impl PgState {
         }
     }
 
-    /// The value of the metric `patroni_postgres_state`.
+    /// Returns the value of the metric `patroni_postgres_state`.
     pub fn number(self) -> i32 {
         self as i32
     }
 }
 
-/// The role of this PostgreSQL in the cluster, in Patroni's words.
+/// The role of this PostgreSQL server in the cluster, in Patroni's terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -115,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    /// Clients and dashboards of Patroni go by both.
+    /// Patroni clients and dashboards depend on both the string and the number.
     #[test]
     fn each_state_has_patronis_words_and_number() {
         use Role::{Demoted, Primary, Promoted, Replica, StandbyLeader, Uninitialized};

@@ -1,9 +1,9 @@
-//! PostgreSQL's version, as programs print it and as the server counts it, and all that Surus does
-//! differently from one version to another: [`Feature`].
+//! Parses PostgreSQL versions and lists every version-dependent behavior of Surus as a [`Feature`].
 //!
-//! Absent on purpose: recovery settings stand in postgresql.conf in all managed versions, and a file promotes.
-//! Checksums, the default from 18 on, decide nothing, as `wal_log_hints` is on by default. `summarize_wal` of 17 is the
-//! operator's.
+//! Some version differences need no feature. In all supported versions, recovery settings are in
+//! postgresql.conf and a file triggers promotion. Data checksums, the default since 18, affect no
+//! decision because `wal_log_hints` is on by default. `summarize_wal`, added in 17, is left to the
+//! operator.
 use std::fmt;
 use std::ops::RangeInclusive;
 
@@ -12,46 +12,48 @@ use serde::Serialize;
 /// The major versions that Surus manages.
 pub const MANAGED: RangeInclusive<u32> = 13..=18;
 
-/// Something that PostgreSQL has from one major version on.
+/// A PostgreSQL feature, identified by the major version that introduced it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature(u32);
 
 impl Feature {
-    /// `wal_keep_size`, in place of `wal_keep_segments`.
+    /// `wal_keep_size`, which replaces `wal_keep_segments`.
     pub const WAL_KEEP_SIZE: Feature = Feature(13);
-    /// `recovery_init_sync_method`: one flush of the file system before recovery instead of one of each
-    /// file.
+    /// `recovery_init_sync_method`, which syncs the file system once before recovery instead of
+    /// syncing each file.
     pub const RECOVERY_INIT_SYNC_METHOD: Feature = Feature(14);
-    /// A reload changes `restore_command`. Before, a start does.
+    /// A reload applies a changed `restore_command`. Earlier versions require a restart.
     pub const RESTORE_COMMAND_BY_RELOAD: Feature = Feature(14);
-    /// `clientname` in pg_hba.conf. Before, `clientcert` may be a number there.
+    /// `clientname` in pg_hba.conf. Earlier versions accept a number for `clientcert`.
     pub const HBA_CLIENTNAME: Feature = Feature(14);
-    /// Lines of pg_hba.conf that go on in the next one after a backslash.
+    /// Line continuation with a backslash in pg_hba.conf.
     pub const HBA_CONTINUED_LINES: Feature = Feature(14);
-    /// `idle_session_timeout`, which ends idle sessions.
+    /// `idle_session_timeout`, which terminates idle sessions.
     pub const IDLE_SESSION_TIMEOUT: Feature = Feature(14);
-    /// pg_rewind finds the configuration outside of the data directory, by `--config-file`.
+    /// pg_rewind's `--config-file`, for a configuration outside the data directory.
     pub const REWIND_CONFIG_FILE: Feature = Feature(15);
-    /// pg_basebackup gets a copy that the server has compressed, and unpacks it.
+    /// Server-side compression, which pg_basebackup decompresses.
     pub const SERVER_COMPRESSION: Feature = Feature(15);
-    /// `pg_database.datcollversion`, the version of the collation that a database was made with.
+    /// `pg_database.datcollversion`, the collation version with which a database was created.
     pub const DATABASE_COLLATION_VERSION: Feature = Feature(15);
     /// `postgres -C shared_memory_size` computes the size of the shared memory.
     pub const SHARED_MEMORY_SIZE: Feature = Feature(15);
     /// Logical decoding on standbys.
     pub const DECODING_ON_STANDBYS: Feature = Feature(16);
-    /// Lines of pg_hba.conf that include other files. Before, a server does not start with one.
+    /// Include directives in pg_hba.conf. Earlier versions fail to start with them.
     pub const HBA_INCLUDES: Feature = Feature(16);
-    /// Logical slots with the property `failover`, whose copies PostgreSQL keeps on the standbys itself
+    /// Logical slots with the `failover` property, which PostgreSQL synchronizes to the standbys
     /// (`sync_replication_slots`).
     pub const FAILOVER_SLOTS: Feature = Feature(17);
-    /// The method `oauth` in pg_hba.conf. Before, a server does not start with it.
+    /// The `oauth` method in pg_hba.conf. Earlier versions fail to start with it.
     pub const HBA_OAUTH: Feature = Feature(18);
-    /// `max_active_replication_origins`, the limit of subscriptions. Before, it is that of slots.
+    /// `max_active_replication_origins`, which limits subscriptions. Earlier versions use the
+    /// replication slot limit.
     pub const LIMIT_OF_ORIGINS: Feature = Feature(18);
 }
 
-/// Keywords of connection strings that libpq did not always know, with the major version that has each first.
+/// Connection string keywords that older libpq versions lack, each with the major version that
+/// introduced it.
 const KEYWORDS: [(&str, Feature); 5] = [
     ("gssencmode", Feature(12)),
     ("channel_binding", Feature(13)),
@@ -60,34 +62,34 @@ const KEYWORDS: [(&str, Feature); 5] = [
     ("sslnegotiation", Feature(17)),
 ];
 
-/// A version as the server's number: 150018 is 15.18, 90624 is 9.6.24.
+/// A version in the format of `server_version_num`: 150018 is 15.18, and 90624 is 9.6.24.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]
 pub struct Version(pub u32);
 
 impl Version {
-    /// The first release of a major version.
+    /// Returns the first release of a major version.
     pub const fn major_release(major: u32) -> Version {
         Version(major * 10_000)
     }
 
-    /// The major version: 15 of 15.18, and 9 of all the 9s.
+    /// Returns the major version: 15 for 15.18, and 9 for every 9.x release.
     pub fn major(self) -> u32 {
         self.0 / 10_000
     }
 
-    /// True when this version has it.
+    /// Returns true if this version has `feature`.
     pub fn has(self, feature: Feature) -> bool {
         self.major() >= feature.0
     }
 
-    /// True when libpq of this version knows a keyword of connection strings.
+    /// Returns true if the libpq of this version supports a connection string keyword.
     pub fn knows_keyword(self, keyword: &str) -> bool {
         let row = KEYWORDS.iter().find(|(name, _)| *name == keyword);
         row.is_none_or(|(_, since)| self.has(*since))
     }
 
-    /// From `15.18`, `9.6.24`, `16beta1` or the content of PG_VERSION.
+    /// Parses `15.18`, `9.6.24`, `16beta1` or the content of PG_VERSION.
     pub fn parse(text: &str) -> Option<Version> {
         let text = text.trim();
         let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -104,7 +106,7 @@ impl Version {
         }
     }
 
-    /// From the answer to `--version`, such as `postgres (PostgreSQL) 15.18 (Debian 15.18-1)`.
+    /// Parses the output of `--version`, such as `postgres (PostgreSQL) 15.18 (Debian 15.18-1)`.
     pub fn of_program(answer: &str) -> Option<Version> {
         let after = answer.split_once("(PostgreSQL)").map_or(answer, |(_, rest)| rest);
         after.split_whitespace().find_map(Version::parse)
@@ -139,7 +141,7 @@ mod tests {
         }
     }
 
-    /// Each version with what it brought, as its release notes say.
+    /// Lists the features of each version according to its release notes.
     #[test]
     fn features_begin_with_their_version() {
         let all = [

@@ -1,11 +1,12 @@
-//! Names of WAL files, and the commands that carry them.
+//! WAL file names, segment headers and records, and archive command expansion.
 pub mod lsn;
 pub mod timeline_history;
 pub mod wal_e;
 
 use lsn::Lsn;
 
-/// The file that holds `lsn`: timeline, then the number of the segment in two halves.
+/// Returns the name of the WAL segment that contains `lsn`: the timeline followed by the two halves
+/// of the segment number.
 pub fn file_name(timeline: u32, lsn: Lsn, segment_bytes: u64) -> String {
     let segment_bytes = segment_bytes.max(1);
     let per_half = (1_u64 << 32) / segment_bytes;
@@ -13,8 +14,8 @@ pub fn file_name(timeline: u32, lsn: Lsn, segment_bytes: u64) -> String {
     format!("{timeline:08X}{:08X}{:08X}", number / per_half.max(1), number % per_half.max(1))
 }
 
-/// True for a name that PostgreSQL gives to files which it archives: a segment, whole or partial, a
-/// history, or the note of a backup.
+/// Returns true for the name of a file that PostgreSQL archives: a complete or partial segment, a
+/// timeline history file or a backup history file.
 pub fn is_file_name(name: &str) -> bool {
     let hex = |text: &str, len| text.len() == len && text.bytes().all(|b| b.is_ascii_hexdigit());
     match name.split_once('.') {
@@ -27,23 +28,24 @@ pub fn is_file_name(name: &str) -> bool {
     }
 }
 
-/// Bytes at the beginning of a segment by which [`Segment::read`] knows it.
+/// Number of bytes at the start of a segment that [`Segment::read`] needs.
 pub const HEAD_BYTES: usize = 40;
 
-/// A segment of WAL that is written, at least in part.
+/// A WAL segment that is at least partly written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// The timeline in its name.
+    /// The timeline in the file name.
     pub timeline: u32,
-    /// Position of its first byte.
+    /// LSN of the first byte.
     pub begin: Lsn,
-    /// Position behind its last byte.
+    /// LSN just past the last byte.
     pub end: Lsn,
 }
 
 impl Segment {
-    /// The segment with this name and these first bytes (`XLogLongPageHeaderData` in xlog_internal.h). `None`: it waits
-    /// for its use, and is empty or begins as the older segment that it was.
+    /// Identifies a segment from its name and first bytes (`XLogLongPageHeaderData` in
+    /// xlog_internal.h). Returns `None` for a preallocated or recycled segment, which is empty or
+    /// still has its old header.
     pub fn read(name: &str, head: &[u8; HEAD_BYTES]) -> Option<Segment> {
         let timeline = u32::from_str_radix(name.get(..8)?, 16).ok()?;
         let begin = u64::from_ne_bytes(*head[8..].first_chunk()?);
@@ -53,15 +55,15 @@ impl Segment {
         is_written.then_some(Segment { timeline, begin, end })
     }
 
-    /// Names of the first and the last file with the WAL from `begin`, here or in a segment before, to the end of this
-    /// one.
+    /// Returns the names of the first and last files that contain the WAL from `begin` to the end
+    /// of this segment. `begin` may be in an earlier segment.
     pub fn files_from(&self, begin: Lsn) -> [String; 2] {
         let name = |at| file_name(self.timeline, at, self.end.0.saturating_sub(self.begin.0));
         [name(begin), name(self.begin)]
     }
 }
 
-/// Size of a page of WAL, and of the header of each, in bytes (`XLOG_BLCKSZ`, `SizeOfXLogShortPHD`).
+/// Sizes of a WAL page and its header in bytes (`XLOG_BLCKSZ`, `SizeOfXLogShortPHD`).
 const PAGE_BYTES: u64 = 8192;
 const PAGE_HEADER_BYTES: u64 = 24;
 
@@ -75,7 +77,8 @@ pub fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
     }
 }
 
-/// The end of the record that a line of pg_waldump shows, and whether it is a commit; `None`: the line shows none.
+/// Parses a line of pg_waldump output. Returns the end LSN of the record and whether it is a
+/// commit, or `None` if the line shows no record.
 pub fn record(line: &str) -> Option<(Lsn, bool)> {
     let field = |name: &str| line.split_once(name).and_then(|(_, rest)| rest.split_once(','));
     let (length, _) = field("len (rec/tot):")?;
@@ -85,13 +88,14 @@ pub fn record(line: &str) -> Option<(Lsn, bool)> {
     Some((end(begin, length), is_commit))
 }
 
-/// The beginning of the last record that pg_waldump could read, by the error with which it ended; `None`: it says none.
+/// Returns the start LSN of the last record that pg_waldump could read, taken from its final error
+/// message. Returns `None` if the message contains no such LSN.
 pub fn last_read(said: &str) -> Option<Lsn> {
     said.split_once("error in WAL record at ")?.1.split_once(':')?.0.parse().ok()
 }
 
-/// The end of a record of `length` bytes. It goes on behind the header of each further page, and the next one begins
-/// at a multiple of eight.
+/// Returns the end LSN of a record of `length` bytes. The record continues after the header of each
+/// further page, and the next record is aligned to eight bytes.
 fn end(begin: Lsn, length: u64) -> Lsn {
     let on_first_page = PAGE_BYTES - begin.0 % PAGE_BYTES;
     let on_others = length.saturating_sub(on_first_page);
@@ -99,7 +103,7 @@ fn end(begin: Lsn, length: u64) -> Lsn {
     Lsn(begin.0.saturating_add(length).saturating_add(headers).saturating_add(7) & !7)
 }
 
-/// `archive_command` for one file at `path`, with PostgreSQL's own placeholders.
+/// Expands PostgreSQL's placeholders in `archive_command` for the file at `path`.
 pub fn archive_words(command: &str, path: &str, file: &str) -> String {
     let mut text = String::new();
     let mut chars = command.chars().peekable();
@@ -144,7 +148,7 @@ mod tests {
         assert!(!is_file_name("archive_status") && !is_file_name("$(x)00000000000000000000"));
     }
 
-    /// As pg_waldump 15 prints them.
+    /// The lines are output of pg_waldump 15.
     #[test]
     fn records_are_read_with_their_ends() {
         let insert = "rmgr: Heap        len (rec/tot):     59/    59, tx:        727, lsn: 0/01516800, prev \
@@ -163,7 +167,8 @@ mod tests {
         );
     }
 
-    /// The position of the standby that has it would be that of one that lacks its last bytes.
+    /// Otherwise a standby that has the record would have the same LSN as a standby that lacks its
+    /// last bytes.
     #[test]
     fn a_record_goes_on_behind_the_header_of_the_next_page() {
         let ends = |length| end(Lsn(0x151_7FF0), length).0;
@@ -172,7 +177,7 @@ mod tests {
         assert_eq!(ends(16 + 8168 + 1), 0x151_A020);
     }
 
-    /// The files that wait for their use have names beyond the end of the WAL.
+    /// Preallocated and recycled files have names beyond the end of the WAL.
     #[test]
     fn a_segment_is_written_that_begins_where_its_name_says() {
         let read = |name: &str, at: u64| {

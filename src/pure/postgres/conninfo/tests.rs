@@ -141,7 +141,7 @@ proptest! {
     }
 }
 
-/// An older libpq refuses the whole connection string for a keyword that it does not know.
+/// An older libpq rejects the entire connection string if it contains an unknown keyword.
 #[test]
 fn keywords_are_left_out_for_a_libpq_that_does_not_know_them() {
     let address = HostPort { host: "h".into(), port: 1 };

@@ -1,23 +1,24 @@
-//! The text of `backup_label`: this directory is a copy that recovery has to make consistent.
+//! Parses `backup_label`, which marks a data directory as a base backup that recovery must make
+//! consistent.
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
 
-/// The beginning of a copy's recovery.
+/// The starting point of a base backup's recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupLabel {
-    /// The oldest WAL that recovery needs.
+    /// LSN of the oldest WAL that recovery needs.
     pub start: Lsn,
-    /// Position of the checkpoint that recovery begins with.
+    /// LSN of the checkpoint at which recovery starts.
     pub checkpoint: Lsn,
-    /// The timeline of both; `None`: the file does not say.
+    /// The timeline of both LSNs, or `None` if the file omits it.
     pub timeline: Option<u32>,
-    /// `streamed`, `pg_rewind`, …; `None`: the file does not say.
+    /// The backup method, such as `streamed` or `pg_rewind`, or `None` if the file omits it.
     pub method: Option<String>,
-    /// `primary` or `standby`; `None`: the file does not say.
+    /// The backup source, `primary` or `standby`, or `None` if the file omits it.
     pub from: Option<String>,
 }
 
-/// Reads the file; an error when the two positions that recovery needs are not in it.
+/// Parses the file. Returns an error if either of the two LSNs that recovery needs is missing.
 pub fn parse(text: &str) -> Result<BackupLabel, Problem> {
     let get = |name: &str| {
         text.lines()

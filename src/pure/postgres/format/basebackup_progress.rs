@@ -1,27 +1,28 @@
-//! The lines of `pg_basebackup --progress`.
+//! Parses the output of `pg_basebackup --progress`.
 
-/// One line of progress.
+/// One progress report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes that were received so far, in steps of 1 kB.
+    /// Bytes received so far, with a resolution of 1 kB.
     pub bytes_done: u64,
-    /// The server's estimate; zero when it gave none. May be less than what is done.
+    /// The server's estimate of the total, or zero if there is none. It may be less than
+    /// `bytes_done`.
     pub bytes_total: u64,
-    /// Tablespaces that are complete.
+    /// Number of completed tablespaces.
     pub tablespaces_done: u32,
-    /// Tablespaces of the whole copy.
+    /// Total number of tablespaces in the base backup.
     pub tablespaces: u32,
 }
 
 impl Progress {
-    /// True once all tablespaces have arrived; they are flushed to the disk after that.
+    /// Returns true once all tablespaces have been received. They are flushed to disk afterwards.
     pub fn is_received(&self) -> bool {
         self.tablespaces > 0 && self.tablespaces_done >= self.tablespaces
     }
 }
 
-/// `Some` when the line is one of progress, such as
-/// `  23456/34567 kB (67%), 0/1 tablespace (…/base/1/1234)`.
+/// Parses a progress line such as `  23456/34567 kB (67%), 0/1 tablespace (…/base/1/1234)`. Returns
+/// `None` for other lines.
 pub fn parse(line: &str) -> Option<Progress> {
     let (amounts, rest) = line.trim().split_once(" kB (")?;
     let (done, total) = match amounts.split_once('/') {

@@ -1,50 +1,52 @@
-//! The text of `pg_controldata`: the state of a cluster, as its control file has it.
+//! Parses the output of `pg_controldata`, which shows the cluster state recorded in the control
+//! file.
 //!
-//! Only the C locale's words are understood; the host runs the program with `LC_ALL=C`.
+//! Only C-locale output is supported; the host runs the command with `LC_ALL=C`.
 use std::collections::BTreeMap;
 
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
-/// The size that initdb chooses unless told otherwise.
+/// initdb's default WAL segment size.
 const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// The control file's facts that decisions rest on.
+/// The control file fields on which decisions depend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Control {
-    /// Decimal digits; the identity of the cluster.
+    /// The identity of the cluster, in decimal digits.
     pub system_identifier: String,
-    /// PostgreSQL's word: `in production`, `shut down`, `in archive recovery`, …
+    /// The cluster state as PostgreSQL prints it: `in production`, `shut down`, `in archive
+    /// recovery`, …
     pub state: String,
-    /// Differs between releases whose data is incompatible.
+    /// The catalog version, which differs between releases with incompatible data.
     pub catalog_version: String,
-    /// Position of the latest checkpoint record.
+    /// LSN of the latest checkpoint record.
     pub checkpoint: Lsn,
-    /// Position at which recovery from that checkpoint begins.
+    /// LSN at which recovery from that checkpoint starts.
     pub redo: Lsn,
     /// The timeline of the latest checkpoint.
     pub timeline: u32,
-    /// Zero unless the cluster was in recovery.
+    /// The minimum recovery point; zero unless the cluster was in recovery.
     pub min_recovery_end: Lsn,
-    /// Zero unless the cluster was in recovery.
+    /// The timeline of the minimum recovery point; zero unless the cluster was in recovery.
     pub min_recovery_timeline: u32,
-    /// Data checksums are on.
+    /// Whether data checksums are enabled.
     pub checksums: bool,
-    /// Size of a WAL file in bytes.
+    /// Size of a WAL segment in bytes.
     pub wal_segment_bytes: u64,
-    /// `wal_log_hints` is on: pg_rewind needs this or checksums.
+    /// Whether `wal_log_hints` is on. pg_rewind requires this setting or data checksums.
     pub wal_log_hints: bool,
-    /// The bounds for a standby's settings, `max_connections` and its kin: name → value.
+    /// Lower bounds for a standby's settings, such as `max_connections`, by name.
     pub settings: BTreeMap<String, String>,
 }
 
 impl Control {
-    /// It was stopped in an orderly way, in or out of recovery.
+    /// Returns true if the server was shut down cleanly, in or out of recovery.
     pub fn clean(&self) -> bool {
         matches!(self.state.as_str(), "shut down" | "shut down in recovery")
     }
 
-    /// It was not in recovery when the control file was last written.
+    /// Returns true if the server was not in recovery when the control file was last written.
     pub fn out_of_recovery(&self) -> bool {
         matches!(
             self.state.as_str(),
@@ -52,7 +54,8 @@ impl Control {
         )
     }
 
-    /// The latest checkpoint, or the minimum recovery point where that is later.
+    /// Returns the timeline and LSN of the latest checkpoint or the minimum recovery point,
+    /// whichever is later.
     pub fn position(&self) -> (u32, Lsn) {
         if self.min_recovery_end > self.checkpoint {
             (self.min_recovery_timeline.max(self.timeline), self.min_recovery_end)
@@ -62,7 +65,7 @@ impl Control {
     }
 }
 
-/// Reads what `pg_controldata` printed.
+/// Parses the output of `pg_controldata`.
 pub fn parse(text: &str) -> Result<Control, Problem> {
     let fields: BTreeMap<&str, &str> = text
         .lines()
@@ -107,7 +110,7 @@ fn settings(fields: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
         .iter()
         .filter_map(|(name, value)| Some((name.strip_suffix(" setting")?, value)))
         .map(|(name, value)| {
-            // The control file shortens two of the names.
+            // pg_controldata abbreviates two of the names.
             let name = match name {
                 "max_prepared_xacts" => "max_prepared_transactions",
                 "max_locks_per_xact" => "max_locks_per_transaction",
@@ -155,7 +158,8 @@ Data page checksum version:           0
         assert!(parse(&checked).expect("whole").checksums);
     }
 
-    /// By it WAL files are named: with another size those that are still needed would pass for old ones.
+    /// WAL file names depend on the segment size. With the wrong size, segments that are still
+    /// needed would look obsolete.
     #[test]
     fn the_size_of_a_wal_file_is_the_clusters_own() {
         let large = SAMPLE.replace("16777216", "67108864");

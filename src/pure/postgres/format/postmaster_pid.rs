@@ -1,28 +1,29 @@
-//! The text of `postmaster.pid`: the postmaster of a data directory, and its status.
+//! Parses `postmaster.pid`, which identifies the postmaster of a data directory and its status.
 use std::path::Path;
 
 use crate::problem::{Problem, problem};
 
-/// The content of the lock file; lines that are not written yet are absent.
+/// The content of the lock file. Fields whose lines are not written yet are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PostmasterPid {
-    /// Process id of the postmaster; above 0.
+    /// The postmaster's PID, which is always positive.
     pub pid: i32,
-    /// The data directory, as the postmaster was given it.
+    /// The data directory as it was passed to the postmaster.
     pub data_dir: String,
-    /// Time of the start, in seconds since 1970; 0: not written yet.
+    /// The start time in seconds since the Unix epoch, or 0 if it is not written yet.
     pub start_time: u64,
-    /// The port that it listens on; `None`: not written yet.
+    /// The listen port, or `None` if it is not written yet.
     pub port: Option<u16>,
-    /// The first directory of Unix sockets, absolute; `None`: there is none, or it is not written yet.
+    /// The first Unix socket directory as an absolute path, or `None` if there is none or it is not
+    /// written yet.
     pub socket_dir: Option<String>,
-    /// The first address that it listens on; `None`: there is none, or it is not written yet.
+    /// The first listen address, or `None` if there is none or it is not written yet.
     pub listen_addr: Option<String>,
-    /// `None`: not written yet.
+    /// The status, or `None` if it is not written yet.
     pub status: Option<Status>,
 }
 
-/// The last line: the status of the postmaster.
+/// The postmaster's status, from the last line of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     Starting,
@@ -33,8 +34,8 @@ pub enum Status {
     Standby,
 }
 
-/// Reads the file. A file without a first line, or with a stand-alone backend's negative pid, is an
-/// error: it names no postmaster.
+/// Parses the file. Returns an error if the file identifies no postmaster: the first line is
+/// missing, or it contains the negative PID of a single-user backend.
 pub fn parse(text: &str) -> Result<PostmasterPid, Problem> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let line = |number: usize| lines.get(number).copied().filter(|text| !text.is_empty());
@@ -46,7 +47,8 @@ pub fn parse(text: &str) -> Result<PostmasterPid, Problem> {
         return Err(problem!("postmaster.pid names the stand-alone backend {}", -i64::from(pid)));
     }
     let data_dir = line(1).unwrap_or_default().to_owned();
-    // As it is configured: a relative one begins at the data directory, an abstract one is in none.
+    // The directory appears as configured. A relative path is relative to the data directory, and
+    // an abstract socket has no directory.
     let sockets = line(4).filter(|dir| !dir.starts_with('@'));
     let sockets = sockets.map(|dir| Path::new(&data_dir).join(dir).display().to_string());
     Ok(PostmasterPid {
@@ -105,7 +107,8 @@ mod tests {
         assert!(parse("-12\n/data\n").expect_err("single user").says("12"));
     }
 
-    /// The daemon looked for it below its own directory, and waited for ever. Patroni's samples have `..`.
+    /// Otherwise the daemon would look for the socket under its own working directory and wait
+    /// forever. Patroni's sample configurations use `..`.
     #[test]
     fn a_relative_directory_of_sockets_begins_at_the_data() {
         let dir = |written: &str| {

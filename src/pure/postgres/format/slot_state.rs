@@ -1,14 +1,15 @@
-//! The file `pg_replslot/NAME/state`, in which PostgreSQL keeps a replication slot.
+//! Reads and modifies `pg_replslot/NAME/state`, the file in which PostgreSQL stores a replication
+//! slot.
 //!
-//! Format: ReplicationSlotOnDisk in PostgreSQL's slot.c, in the machine's byte order; the fields read
-//! by [`parse`] are the same in all versions from 9.4 on.
+//! The format is ReplicationSlotOnDisk in PostgreSQL's slot.c, in native byte order. The fields
+//! that [`parse`] reads are the same in all versions since 9.4.
 use crc::{CRC_32_ISCSI, Crc};
 
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
 const MAGIC: u32 = 0x0105_1CA1;
-/// Length of magic number, checksum, version and length.
+/// Size of the header, which consists of the magic number, checksum, version and length.
 const HEADER_BYTES: usize = 16;
 const LENGTH_AT: usize = 12;
 const DATABASE_AT: usize = 80;
@@ -22,19 +23,20 @@ const SYNCED_AT: usize = 193;
 const FAILOVER_AT: usize = 194;
 const CRC_32C: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 
-/// A slot by its file.
+/// A replication slot as stored in its state file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotState {
-    /// It belongs to a database.
+    /// Whether the slot is logical, that is, belongs to a database.
     pub logical: bool,
-    /// The oldest WAL that its consumer needs.
+    /// LSN of the oldest WAL that the slot's consumer needs.
     pub restart_lsn: Lsn,
 }
 
-/// Reads the file.
+/// Parses a slot state file.
 ///
 /// # Errors
-/// It is no slot's file, or not whole: PostgreSQL would not start with it.
+/// Returns an error if the bytes are not a complete slot state file. PostgreSQL would not start
+/// with such a file.
 pub fn parse(bytes: &[u8]) -> Result<SlotState, Problem> {
     let number = |at: usize| {
         let field = bytes.get(at..at + 4)?;
@@ -72,7 +74,7 @@ pub fn with_synced(bytes: &[u8], choose: impl FnOnce(bool) -> Option<bool>) -> O
     (file != bytes).then_some(file)
 }
 
-/// The file of a logical slot.
+/// Returns the state file of an example logical slot.
 #[cfg(any(test, feature = "testing"))]
 pub fn example() -> Vec<u8> {
     let mut file = vec![0; 200];

@@ -120,7 +120,8 @@ pub fn of_server(
     for entry in entries.iter_mut().filter(|entry| own.parameters.contains_key(&entry.name)) {
         entry.section.push_str(suffix);
     }
-    // Of two conflicting entries the later one is refused, and other parameters depend on these.
+    // Of two conflicting entries PostgreSQL rejects the later one. The command-line parameters come
+    // first, because other parameters depend on them.
     entries.sort_by_key(|entry| !is_on_command_line(&entry.name));
 
     let recovery = configured_recovery(&settings.recovery_conf, None);

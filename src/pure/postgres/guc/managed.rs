@@ -1,5 +1,5 @@
-//! The parameters that Surus owns: they must agree on all nodes, so only the dynamic
-//! configuration sets them, and they travel on the command line where ALTER SYSTEM cannot win.
+//! The parameters that Surus owns. They must agree on all nodes, so only the dynamic configuration
+//! sets them. They are passed on the command line, where ALTER SYSTEM cannot override them.
 use serde_json::Value;
 
 use crate::config::value::scalar::{parse_bool, parse_int};
@@ -8,12 +8,12 @@ use crate::postgres::version::{Feature, Version};
 /// The values that an owned parameter accepts.
 #[derive(Clone, Copy)]
 enum Accepts {
-    /// A whole number of at least this.
+    /// An integer with this minimum.
     AtLeast(i64),
     Boolean,
-    /// Any level but minimal, which would make standbys impossible.
+    /// Any level except minimal, which does not support standbys.
     WalLevel,
-    /// Only `on`: a standby that answers no queries cannot be monitored.
+    /// Only `on`, because a standby that accepts no queries cannot be monitored.
     True,
 }
 
@@ -30,31 +30,32 @@ const OWNED: [(&str, &str, Accepts); 10] = [
     ("hot_standby", "on", Accepts::True),
 ];
 
-/// Owned, but in the file only.
+/// Owned parameters that are written to the configuration file only.
 const WAL_KEEP: [&str; 2] = ["wal_keep_size", "wal_keep_segments"];
-/// Made from `listen` and `scope`; no configuration sets them.
+/// Parameters that are derived from `listen` and `scope` and cannot be configured directly.
 const FROM_LOCAL: [&str; 3] = ["listen_addresses", "port", "cluster_name"];
 const SEGMENT_MB: i64 = 16;
 const WAL_KEEP_MB: i64 = 128;
 
-/// True when `name`, in any case, is a parameter that a local file may not set.
+/// Returns true if the local configuration file may not set `name`. The comparison ignores case.
 pub fn is_owned(name: &str) -> bool {
     is_on_command_line(name) || WAL_KEEP.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
-/// True when no configuration sets `name`, in any case: it is made from `listen` and `scope`.
+/// Returns true if `name` is derived from `listen` or `scope` and cannot be configured directly.
+/// The comparison ignores case.
 pub fn is_from_local(name: &str) -> bool {
     FROM_LOCAL.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
-/// True when `name` is given to the postmaster as an argument.
+/// Returns true if `name` is passed to the postmaster as a command-line argument.
 pub fn is_on_command_line(name: &str) -> bool {
     let owned = OWNED.iter().map(|(own, ..)| *own).chain(FROM_LOCAL);
     owned.into_iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
-/// Every owned parameter with its value, in a fixed order. `given` looks one up in the effective
-/// settings; a value that does not fit is replaced by the default, with one sentence.
+/// Returns every owned parameter with its value, in a fixed order. `given` looks up a parameter in
+/// the effective settings. An invalid value is replaced by the default, and a warning is added.
 pub fn owned_values<'a>(
     given: impl Fn(&str) -> Option<&'a Value>,
     version: Version,
@@ -91,8 +92,8 @@ fn fitting(value: &Value, accepts: Accepts) -> Option<String> {
     }
 }
 
-/// The amount of WAL to keep: a size since 13, before that a number of segments; either is
-/// understood.
+/// Returns the setting for the amount of WAL to keep: a size since PostgreSQL 13, and a number of
+/// segments before. Either form is accepted as input.
 fn wal_keep<'a>(
     given: impl Fn(&str) -> Option<&'a Value>,
     version: Version,

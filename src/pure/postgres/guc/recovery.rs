@@ -1,7 +1,7 @@
-//! The recovery settings of a standby, or of a restored cluster on its way to a target.
+//! Builds the recovery settings of a standby, or of a restored cluster that recovers to a target.
 //!
-//! Since PostgreSQL 12 these are ordinary parameters beside a signal file; older ones are not
-//! served.
+//! Since PostgreSQL 12 these are ordinary parameters that are activated by a signal file. Older
+//! versions are not supported.
 use std::iter::Peekable;
 use std::str::Bytes;
 
@@ -12,17 +12,17 @@ use super::settings::Parameters;
 use crate::config::value::scalar::{python_truth, text_of_setting};
 use crate::config::{CustomMethod, StandbyCluster};
 
-/// The file whose presence switches recovery on.
+/// The signal file that enables recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// Follow for ever.
+    /// Standby mode: recovery continues indefinitely.
     Standby,
-    /// Stop at a target.
+    /// Targeted recovery: recovery stops at a target.
     Recovery,
 }
 
 impl Signal {
-    /// The file's name in the data directory.
+    /// Returns the file name within the data directory.
     pub fn file_name(self) -> &'static str {
         match self {
             Signal::Standby => "standby.signal",
@@ -31,10 +31,10 @@ impl Signal {
     }
 }
 
-/// The action of PostgreSQL at the target: `pause`, `promote` or `shutdown`.
+/// The parameter that sets the action at the recovery target: `pause`, `promote` or `shutdown`.
 const ACTION: &str = "recovery_target_action";
 
-/// Every parameter that belongs to recovery, for scrubbing postgresql.auto.conf.
+/// All recovery parameters, used to remove them from postgresql.auto.conf.
 pub const NAMES: [&str; 18] = [
     "archive_cleanup_command",
     "primary_conninfo",
@@ -56,7 +56,7 @@ pub const NAMES: [&str; 18] = [
     "trigger_file",
 ];
 
-/// True when `name` belongs to recovery.
+/// Returns true if `name` is a recovery parameter.
 pub fn is_recovery(name: &str) -> bool {
     NAMES.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
@@ -64,20 +64,22 @@ pub fn is_recovery(name: &str) -> bool {
 /// The server that a standby follows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Upstream<'a> {
-    /// Its connection string; empty: only the archive is followed.
+    /// The connection string; empty if the standby follows only the archive.
     pub primary_conninfo: &'a str,
-    /// The slot to stream by; `None`: none, or one that is in use by another server.
+    /// The replication slot, or `None` if there is none or another server is using it.
     pub primary_slot_name: Option<&'a str>,
-    /// A slot is configured, but in use by another server: one of its own holds the WAL meanwhile.
+    /// Whether the configured slot is in use by another server. A temporary slot retains the WAL in
+    /// the meantime.
     pub lacks_its_slot: bool,
-    /// The standby cluster's settings; `None`: a primary cluster.
+    /// The standby cluster settings, or `None` in a primary cluster.
     pub standby_cluster: Option<&'a StandbyCluster>,
-    /// Only the leader of a standby cluster delays replay; its standbys are late through it.
+    /// Whether this node is the standby leader. Only the standby leader delays replay; its standbys
+    /// inherit the delay.
     pub leads_standby_cluster: bool,
 }
 
-/// The recovery settings of a standby: the user's recovery_conf, no target, the newest timeline,
-/// the upstream.
+/// Returns the recovery settings of a standby: the user's recovery_conf, no target, the latest
+/// timeline and the upstream server.
 pub fn standby_parameters(recovery_conf: &Map<String, Value>, upstream: Upstream) -> Parameters {
     let mut parameters = Parameters::new();
     for (name, value) in recovery_conf {
@@ -110,8 +112,8 @@ pub fn standby_parameters(recovery_conf: &Map<String, Value>, upstream: Upstream
     parameters
 }
 
-/// The reason why a setting of `postgresql.recovery_conf` changes nothing, for a sentence that begins with its name;
-/// `None`: it counts, or asks for what happens anyway.
+/// Returns the reason why a `postgresql.recovery_conf` setting has no effect, phrased to follow the
+/// setting's name. Returns `None` if the setting applies or only requests the default behavior.
 pub fn without_effect(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase();
     match name.as_str() {
@@ -131,14 +133,15 @@ pub fn without_effect(name: &str) -> Option<&'static str> {
 const NO_TARGET: &str = "has no effect: a standby has no target. To go back to a moment, restore a backup by \
                          `bootstrap.method`, and name the moment in its recovery_conf";
 
-/// Still a parameter in the versions served: not the switches and files of recovery.conf.
+/// Returns true if `name` is still a parameter in the supported versions, unlike the switches and
+/// trigger files of recovery.conf.
 fn is_parameter(name: &str) -> bool {
     let gone = ["standby_mode", "trigger_file", "promote_trigger_file", "pause_at_recovery_target"];
     is_recovery(name) && !gone.contains(&name)
 }
 
-/// The recovery settings of a restored cluster (`bootstrap.<method>.recovery_conf`), and its signal
-/// file.
+/// Returns the recovery settings of a restored cluster (`bootstrap.<method>.recovery_conf`) and its
+/// signal file.
 pub fn target_parameters(recovery_conf: &Map<String, Value>) -> (Parameters, Signal) {
     let mut parameters = Parameters::new();
     let mut signal = Signal::Recovery;
@@ -157,37 +160,39 @@ pub fn target_parameters(recovery_conf: &Map<String, Value>) -> (Parameters, Sig
             _ => {}
         }
     }
-    // PostgreSQL takes it in any case; here its text is compared.
+    // PostgreSQL ignores the case of this value, but Surus compares it as text.
     if let Some(action) = parameters.get_mut(ACTION) {
         action.make_ascii_lowercase();
     }
     (parameters, signal)
 }
 
-/// The recovery of a custom bootstrap method's cluster.
+/// The recovery configuration of a cluster that a custom bootstrap method restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
-    /// Written below the usual settings.
+    /// Parameters that are written after the regular settings.
     pub parameters: Parameters,
-    /// The postmaster's arguments, which win over every file.
+    /// Postmaster arguments, which override every configuration file.
     pub arguments: Vec<String>,
-    /// It recovers from an archive; otherwise only what lies in pg_wal is replayed.
+    /// Whether the cluster recovers from an archive. Otherwise only the WAL in pg_wal is replayed.
     pub recovers: bool,
-    /// standby.signal instead of recovery.signal.
+    /// Whether standby.signal is used instead of recovery.signal.
     pub follows: bool,
-    /// The signal files are the method's own.
+    /// Whether the signal files that the method created are kept.
     pub keeps_signals: bool,
-    /// So are the recovery settings in postgresql.auto.conf.
+    /// Whether the recovery settings that the method wrote to postgresql.auto.conf are kept.
     pub keeps_auto_conf: bool,
-    /// The configured `recovery_target_action`, from the file or from the method's output; `None`:
-    /// none is.
+    /// The `recovery_target_action` from the configuration file or the method's output, or `None`
+    /// if neither sets it.
     pub action: Option<String>,
 }
 
-/// `auto_conf`: the text of the restored postgresql.auto.conf, where backup tools write.
+/// Returns the recovery configuration for a cluster restored by `method`. `auto_conf` is the text
+/// of the restored postgresql.auto.conf, to which backup tools write their settings.
 ///
-/// Without a configured end of recovery the operator wants a cluster, so it is promoted there; only
-/// a configured `pause` pauses, and needs hot standby to be looked at.
+/// By default the cluster is promoted at the end of recovery, because the operator wants a working
+/// cluster. Only an explicit `pause` pauses recovery, and it requires hot standby so that the data
+/// can be inspected.
 pub fn restored(method: &CustomMethod, auto_conf: &str) -> Restored {
     let keeps = method.keep_existing_recovery_conf;
     let mut how = Restored {
@@ -216,8 +221,9 @@ pub fn restored(method: &CustomMethod, auto_conf: &str) -> Restored {
     how
 }
 
-/// True when the program of the method has set a target itself, in postgresql.auto.conf, and the method's section names
-/// none: without it the cluster would be recovered to the end of the archive.
+/// Returns true if the method's command set a recovery target in postgresql.auto.conf and the
+/// method's configuration sets none. Without that target the cluster would recover to the end of
+/// the archive.
 pub fn sets_target(method: &CustomMethod, auto_conf: &str) -> bool {
     let own = method.recovery_conf.as_ref().map(|conf| target_parameters(conf).0);
     let is_named = |name: &&str| own.as_ref().is_some_and(|own| own.contains_key(*name));
@@ -225,8 +231,9 @@ pub fn sets_target(method: &CustomMethod, auto_conf: &str) -> bool {
     !TARGETS.iter().any(is_named) && TARGETS.iter().any(is_set)
 }
 
-/// The value that the last line for `name` gives it, as PostgreSQL reads its configuration files: without quotes
-/// and comments, in its own case. The only reader of such lines.
+/// Returns the value of the last line that sets `name`, parsed as PostgreSQL parses configuration
+/// files. Quotes and comments are removed, and case is preserved. This is the only parser for such
+/// lines.
 pub fn setting_in(text: &str, name: &str) -> Option<String> {
     let of_line = |line: &str| {
         let (key, rest) = split_name(line);
@@ -238,15 +245,16 @@ pub fn setting_in(text: &str, name: &str) -> Option<String> {
     text.lines().rev().find_map(of_line)
 }
 
-/// The name of the setting that a line gives a value, and the rest of the line. The name is empty in a comment.
+/// Splits a line into the setting name and the rest. The name is empty for a comment line.
 fn split_name(line: &str) -> (&str, &str) {
     let line = line.trim_start();
     let ends = |c: char| c.is_ascii() && !c.is_ascii_alphanumeric() && !"_.".contains(c);
     line.split_at(line.find(ends).unwrap_or(line.len()))
 }
 
-/// The value behind an opening quote, up to the closing one. PostgreSQL and its tools write a backslash
-/// twice: a value that is read to be written again must lose one, or there are more each time.
+/// Returns the unescaped value between an opening quote and its closing quote. PostgreSQL and its
+/// tools double each backslash, so backslashes would multiply if a value were read and rewritten
+/// without unescaping.
 fn unquoted(text: &str) -> String {
     let (mut out, mut bytes) = (Vec::<u8>::new(), text.bytes().peekable());
     while let Some(byte) = bytes.next() {
@@ -259,7 +267,7 @@ fn unquoted(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// The byte that stands behind a backslash, by its letter or by up to three octal digits.
+/// Decodes the escape sequence after a backslash, which is a letter or up to three octal digits.
 fn escaped(bytes: &mut Peekable<Bytes>) -> Option<u8> {
     Some(match bytes.next()? {
         b'b' => 8,
@@ -279,17 +287,18 @@ fn is_on(value: &Value) -> bool {
     crate::config::value::scalar::parse_bool(value).unwrap_or_else(|| python_truth(value))
 }
 
-/// The action at the target: `pause` unless another one is configured.
+/// Returns the action at the recovery target, which defaults to `pause`.
 pub fn target_action(parameters: &Parameters) -> &str {
     parameters.get(ACTION).map_or("pause", String::as_str)
 }
 
-/// The text of postgresql.auto.conf without recovery's parameters, which would cycle ours there.
+/// Returns postgresql.auto.conf without its recovery parameters, which would override the values
+/// that Surus writes.
 pub fn without_recovery(auto_conf: &str) -> String {
     without(auto_conf, is_recovery)
 }
 
-/// The text of postgresql.auto.conf without the lines whose setting is `out`.
+/// Returns postgresql.auto.conf without the lines whose setting name satisfies `out`.
 pub fn without(auto_conf: &str, out: impl Fn(&str) -> bool) -> String {
     auto_conf.split_inclusive('\n').filter(|line| !out(split_name(line).0)).collect()
 }

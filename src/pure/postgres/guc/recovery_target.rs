@@ -1,11 +1,10 @@
-//! Recovery targets: the configured one, the position where recovery stopped, and whether they
-//! agree.
+//! Checks that recovery stopped at the configured recovery target.
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
-/// The parameters that name a target, in the order in which they are looked for.
+/// The parameters that specify a recovery target, in lookup order.
 pub const PARAMETERS: [&str; 5] = [
     "recovery_target",
     "recovery_target_lsn",
@@ -14,23 +13,25 @@ pub const PARAMETERS: [&str; 5] = [
     "recovery_target_xid",
 ];
 
-/// The end of a restored cluster's recovery.
+/// The point at which a restored cluster's recovery ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryEnd {
-    /// The timeline that it is on now.
+    /// The cluster's current timeline.
     pub timeline: u32,
-    /// Position at which the old timeline was left.
+    /// The LSN at which the previous timeline ended.
     pub lsn: Lsn,
-    /// Commit time of the last transaction that was replayed; `None`: none was.
+    /// Commit time of the last replayed transaction, or `None` if none was replayed.
     pub time: Option<String>,
-    /// The configured target, `recovery_target_time = 2026-11-22 …`; empty: none is.
+    /// The configured target, such as `recovery_target_time = 2026-11-22 …`; empty if there is
+    /// none.
     pub asked: String,
-    /// PostgreSQL's words of the timeline history: `before 2026-11-22 …`, `at restore point "x"`.
+    /// The reason that PostgreSQL recorded in the timeline history, such as `before 2026-11-22 …`
+    /// or `at restore point "x"`.
     pub reached: String,
 }
 
 impl RecoveryEnd {
-    /// Fails, with a sentence, when recovery did not stop at the configured target.
+    /// Returns an error if recovery did not stop at the configured target.
     pub fn judge(&self) -> Result<(), Problem> {
         let Some((name, value)) = self.asked.split_once(" = ") else { return Ok(()) };
         if meets(name, value, &self.reached) {
@@ -47,8 +48,8 @@ impl RecoveryEnd {
     }
 }
 
-/// True when the reason is of the target's kind. It is the server's own text, so its kind shows
-/// which target ended the recovery.
+/// Returns true if the recorded reason matches the kind of target. PostgreSQL writes the reason, so
+/// it shows which target ended recovery.
 fn meets(name: &str, value: &str, reason: &str) -> bool {
     let side = reason.strip_prefix("before ").or(reason.strip_prefix("after "));
     let value = value.trim();
@@ -64,7 +65,7 @@ fn meets(name: &str, value: &str, reason: &str) -> bool {
     }
 }
 
-/// Of a `0000000N.history` file, the last line: where the timeline before was left, and why.
+/// Returns the LSN and reason of the last timeline switch in a `0000000N.history` file.
 pub fn last_switch(history: &str) -> Option<(Lsn, String)> {
     let is_row = |line: &&str| line.trim_start().starts_with(|c: char| c.is_ascii_digit());
     let line = history.lines().rev().find(is_row)?;
@@ -73,8 +74,8 @@ pub fn last_switch(history: &str) -> Option<(Lsn, String)> {
     Some((at.parse().ok()?, reason.trim().to_string()))
 }
 
-/// The timelines that restores to a time had left before recovery came to `end`, the oldest first: each with the time
-/// of the first commit that such a restore left out.
+/// Returns the timelines that earlier point-in-time restores abandoned before `end`, oldest first.
+/// Each comes with the time of the first commit that the restore excluded.
 pub fn left_by_restores(history: &str, end: Lsn) -> Vec<(u32, String)> {
     let rows = history.lines().filter_map(|line| {
         let mut words = line.trim().splitn(3, ['\t', ' ']);
@@ -86,23 +87,24 @@ pub fn left_by_restores(history: &str, end: Lsn) -> Vec<(u32, String)> {
     rows.collect()
 }
 
-/// The progress of a recovery, for operators.
+/// The progress of a recovery, as shown to operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryProgress {
-    /// Replayed so far; zero while the server does not answer.
+    /// The last replayed LSN, or zero while the server does not respond.
     pub lsn: Lsn,
-    /// Commit time of the last replayed transaction; `None` while the server does not answer.
+    /// Commit time of the last replayed transaction, or `None` while the server does not respond.
     pub time: Option<String>,
-    /// Title of the startup process, `recovering 000000010000000000000003`; empty: unknown.
+    /// Title of the startup process, such as `recovering 000000010000000000000003`; empty if
+    /// unknown.
     pub doing: String,
-    /// Replay is paused.
+    /// Whether replay is paused.
     pub paused: bool,
-    /// The operator's next step, where recovery waits for one; else empty.
+    /// The action that the operator should take if recovery is waiting for one; otherwise empty.
     pub hint: String,
 }
 
 impl RecoveryProgress {
-    /// In one sentence's half.
+    /// Formats the progress as a phrase for a status message.
     pub fn text(&self) -> String {
         let mut text = String::from("recovery");
         if !self.doing.is_empty() {
@@ -178,7 +180,7 @@ mod tests {
         assert_eq!(left_by_restores(text, Lsn(0x300_2108)), [], "it ended before that one");
     }
 
-    /// It may take hours, and wait for a file that never comes.
+    /// Recovery can take hours and can wait for a file that never arrives.
     #[test]
     fn progress_is_told_as_far_as_it_is_known() {
         assert_eq!(RecoveryProgress::default().text(), "recovery");

@@ -1,11 +1,12 @@
-//! The settings that Surus's own SQL sessions and tools depend on, set by themselves: defaults that
-//! users set for their sessions (in postgresql.conf, `ALTER SYSTEM`, `ALTER ROLE`,
-//! `ALTER DATABASE`) never reach them.
+//! The settings on which Surus's own SQL sessions and tools depend. The sessions set them
+//! explicitly, so user defaults (from postgresql.conf, `ALTER SYSTEM`, `ALTER ROLE` or `ALTER
+//! DATABASE`) never affect them.
 //!
-//! Options of the start-up packet go before each of those defaults, from the first statement on.
-//! Source: PostgreSQL's manual, "Setting Parameters" and the start-up message's `options`.
+//! Options in the startup packet take precedence over all of those defaults, starting with the
+//! first statement. Source: the PostgreSQL manual, "Setting Parameters" and the startup message's
+//! `options`.
 
-/// Every release that Surus manages knows these, and any role may set them.
+/// Settings that exist in every supported release and that any role may set.
 const COMMON: &[(&str, &str)] = &[
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "off"),
@@ -14,12 +15,12 @@ const COMMON: &[(&str, &str)] = &[
     ("lock_timeout", "0"),
     ("idle_in_transaction_session_timeout", "0"),
     ("role", "none"),
-    // What is asked every second would be compiled every second. And pg_rewind's question for the files of its source
-    // takes 40 ms; a loaded leader compiled it for two seconds before.
+    // Queries that run every second would be JIT-compiled every second. Also, pg_rewind's file list
+    // query takes 40 ms, but a loaded leader can spend two seconds compiling it.
     ("jit", "off"),
 ];
 
-/// Settings that the form of answers depends on; only a superuser may set the last ones.
+/// Settings on which the format of query results depends. Only a superuser may set the last ones.
 const OWN: &[(&str, &str)] = &[
     ("DateStyle", "ISO, MDY"),
     ("IntervalStyle", "postgres"),
@@ -33,12 +34,14 @@ const OWN: &[(&str, &str)] = &[
     ("session_preload_libraries", ""),
     ("pg_stat_statements.track", "none"),
     ("client_min_messages", "warning"),
-    // Answers of some hundred rows would need temporary files, which a limit or a full disk refuses.
+    // Otherwise results with a few hundred rows could need temporary files, which fail under a
+    // limit or on a full disk.
     ("work_mem", "4MB"),
     ("temp_file_limit", "-1"),
-    // Asked every second, they would wait for workers every second.
+    // Otherwise queries that run every second would wait for parallel workers each time.
     ("max_parallel_workers_per_gather", "0"),
-    // Asked every second, they would fill the log of a server that logs all statements.
+    // Otherwise queries that run every second would fill the log of a server that logs all
+    // statements.
     ("log_statement", "none"),
     ("log_duration", "off"),
     ("log_min_duration_statement", "-1"),
@@ -47,35 +50,40 @@ const OWN: &[(&str, &str)] = &[
     ("pgaudit.log", "none"),
 ];
 
-/// Added where the server accepts the login and then refuses the session: a login event trigger that
-/// writes ends every session on a standby. PostgreSQL has them, and this setting, from 17 on.
+/// Option that is added if the server accepts the login and then terminates the session. On a
+/// standby, a login event trigger that writes terminates every session. Login event triggers and
+/// this setting exist since PostgreSQL 17.
 pub const NO_EVENT_TRIGGERS: &str = "-c event_triggers=off";
 
-/// Added for pg_rewind where PostgreSQL knows it (from 14 on): it leaves its session idle while it reads the WAL here.
+/// Option that is added for pg_rewind on PostgreSQL 14 and later, because pg_rewind leaves its
+/// session idle while it reads the local WAL.
 pub const NO_IDLE_TIMEOUT: &str = "-c idle_session_timeout=0";
 
-/// Timeouts that only later releases know: set by a statement, where the server has them. Not by `pg_settings`, which
-/// takes a new session several times as long.
+/// Statement that disables the timeouts of later releases, if the server has them. It avoids
+/// `pg_settings`, which takes several times as long in a new session.
 pub const LATER_TIMEOUTS: &str = "SELECT pg_catalog.set_config(name, '0', false) \
     FROM (VALUES ('idle_session_timeout'), ('transaction_timeout')) AS later (name) \
     WHERE pg_catalog.current_setting(name, true) IS NOT NULL";
 
-/// Limit in ms for a statement of the daemon's own.
+/// Statement timeout for the daemon's own queries, in ms.
 pub const STATEMENT_MS: u32 = 2000;
 
-/// The same for the question about PostgreSQL's state, on which its role and its probes depend: half of `retry_timeout`
-/// where that is more, as with Patroni.
+/// Returns the timeout in ms for the status query, on which PostgreSQL's role and the health checks
+/// depend. As in Patroni, it is half of `retry_timeout` if that exceeds the regular statement
+/// timeout.
 pub fn question_ms(retry_timeout_ms: u64) -> u32 {
     u32::try_from(retry_timeout_ms / 2).unwrap_or(u32::MAX).max(STATEMENT_MS)
 }
 
-/// The `options` of a session of the daemon's own; `statement_timeout_ms` 0: none.
+/// Returns the `options` for the daemon's own sessions. A `statement_timeout_ms` of 0 disables the
+/// timeout.
 pub fn session_options(statement_timeout_ms: u32) -> String {
     let timeout = statement_timeout_ms.to_string();
     text(COMMON.iter().chain(OWN).copied().chain([("statement_timeout", timeout.as_str())]))
 }
 
-/// PGOPTIONS of PostgreSQL's tools (pg_basebackup, pg_rewind, psql), which log in as any role.
+/// Returns PGOPTIONS for PostgreSQL's tools (pg_basebackup, pg_rewind, psql), which may log in as
+/// any role.
 pub fn tool_options() -> String {
     text(COMMON.iter().copied().chain([("statement_timeout", "0")]))
 }
@@ -85,7 +93,8 @@ fn text<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     settings.map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// White space and backslashes end or change a word of `options` unless a backslash precedes them.
+/// Escapes white space and backslashes, which would otherwise end or alter an argument in
+/// `options`.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace(' ', "\\ ")
 }
@@ -113,7 +122,8 @@ mod tests {
         }
     }
 
-    /// A busy server would be taken out of service although the operator gives it more time.
+    /// Otherwise a busy server would be taken out of service although the operator configured a
+    /// longer timeout.
     /// Spec: PR-10.
     #[test]
     fn a_question_to_postgresql_may_take_half_of_retry_timeout() {
@@ -121,8 +131,8 @@ mod tests {
         assert_eq!(asks, [STATEMENT_MS, STATEMENT_MS, 5_000, u32::MAX]);
     }
 
-    /// The role that replicates or rewinds is no superuser: it may not be given what only one may
-    /// set.
+    /// The replication and rewind roles are not superusers, so their options must not include
+    /// superuser-only settings.
     #[test]
     fn tools_set_what_any_role_may_set() {
         let tool = tool_options();

@@ -1,5 +1,5 @@
-//! The server's parameters, worked out from configuration and facts, and the text of
-//! postgresql.conf. The file is always written whole.
+//! Computes the server's parameters from the configuration and the facts, and generates
+//! postgresql.conf. The file is always written in full.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -10,17 +10,17 @@ use crate::config::PostgresSettings;
 use crate::config::value::scalar::{setting_text, text_of_setting};
 use crate::postgres::version::{Feature, Version};
 
-/// Parameters by name, each with the text that PostgreSQL reads.
+/// Parameter values by name, as the text that PostgreSQL reads.
 pub type Parameters = BTreeMap<String, String>;
 
-/// Everything that decides what one server runs with.
+/// All inputs that determine the parameters of one server.
 #[derive(Clone, Debug)]
 pub struct Server<'a> {
     /// Name of the cluster, for `cluster_name`.
     pub scope: &'a str,
-    /// `listen_addresses` as text, `*` allowed.
+    /// The value of `listen_addresses`, which may be `*`.
     pub listen_addresses: &'a str,
-    /// The port that it listens on.
+    /// The listen port.
     pub port: u16,
     /// Directory of pg_hba.conf and pg_ident.conf, without a trailing slash.
     pub config_dir: &'a str,
@@ -30,33 +30,34 @@ pub struct Server<'a> {
     pub settings: &'a PostgresSettings,
     /// The control file's `settings` under PostgreSQL's names; empty before initdb.
     pub control: &'a BTreeMap<String, String>,
-    /// Anything but a primary: then the values of the control file are lower bounds.
+    /// Whether the server is not a primary. If so, the control file values are lower bounds.
     pub standby: bool,
-    /// The synchronous standbys that Surus has chosen; `None`: the user's own setting counts.
+    /// The synchronous standbys that Surus has chosen, or `None` if the user's setting applies.
     pub synchronous_standby_names: Option<&'a str>,
-    /// There are logical slots, or there will be: the WAL has to be fit for decoding, and a standby
-    /// asks the primary to keep the rows that its copies need.
+    /// Whether logical slots exist or are planned. If so, the WAL must support logical decoding,
+    /// and a standby asks the primary to retain the rows that its slot copies need.
     pub decodes: bool,
-    /// The parameters that `postgres --describe-config` lists; `None`: it was not run, and any name
-    /// counts as known.
+    /// The parameters that `postgres --describe-config` lists. If it was not run, this is `None`
+    /// and every name is treated as known.
     pub known: Option<&'a BTreeSet<String>>,
 }
 
-/// Parameters that would start another cluster than the one that is managed.
+/// Parameters that would start a different cluster from the managed one.
 const NEVER: [&str; 2] = ["data_directory", "config_file"];
 
-/// The parameters, and the changes that they needed.
+/// The computed parameters and the adjustments that were made to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rendered {
     /// The parameters to write.
     pub parameters: Parameters,
-    /// Raised to what the control file demands: (name, configured, raised). A restart is pending.
+    /// Parameters that were raised to the control file's values, as (name, configured, raised). A
+    /// restart is pending for them.
     pub raised: Vec<(String, String, String)>,
-    /// Parameters that were dropped or replaced, one sentence each.
+    /// One message for each parameter that was dropped or replaced.
     pub warnings: Vec<String>,
 }
 
-/// Values of the control file that a standby must not undercut.
+/// Settings that must be at least as high on a standby as in the control file.
 const CONTROL_BOUNDS: [&str; 5] = [
     "max_connections",
     "max_prepared_transactions",
@@ -65,7 +66,7 @@ const CONTROL_BOUNDS: [&str; 5] = [
     "max_wal_senders",
 ];
 
-/// The parameters of `server`. Recovery's own are not among them (see `recovery`).
+/// Returns the parameters of `server`, excluding recovery parameters (see `recovery`).
 pub fn parameters(server: &Server) -> Rendered {
     let mut rendered = Rendered::default();
     let given = &server.settings.parameters;
@@ -85,7 +86,7 @@ pub fn parameters(server: &Server) -> Rendered {
     rendered
 }
 
-/// One of the user's parameters, if PostgreSQL can be given it.
+/// Adds a user-defined parameter, or a warning if it cannot be passed to PostgreSQL.
 fn users_own(server: &Server, name: &str, value: &Value, rendered: &mut Rendered) {
     let Some(text) = parameter_text(name, value) else {
         if !value.is_null() {
@@ -118,7 +119,8 @@ fn has(known: &BTreeSet<String>, name: &str) -> bool {
     known.contains(name) || known.iter().any(|other| other.eq_ignore_ascii_case(name))
 }
 
-/// The text of a parameter: of a scalar, or of a list of them as PostgreSQL's lists are written.
+/// Returns a parameter value as text. A list of scalars is joined with commas, as PostgreSQL
+/// expects.
 pub fn parameter_text(name: &str, value: &Value) -> Option<String> {
     match value {
         Value::Array(items) => {
@@ -129,17 +131,17 @@ pub fn parameter_text(name: &str, value: &Value) -> Option<String> {
     }
 }
 
-/// The absolute directories in the value of a parameter that lists them, without their quotes.
+/// Returns the absolute paths in a parameter value that lists directories, without their quotes.
 pub fn directories(list: &str) -> impl Iterator<Item = &Path> {
     let dirs = list.split(',').map(|dir| Path::new(dir.trim().trim_matches('"')));
     dirs.filter(|dir| dir.is_absolute())
 }
 
-/// Read otherwise than written: older names and values are translated before PostgreSQL sees them.
+/// Parameters whose older names and values are translated before they reach PostgreSQL.
 const TRANSLATED: [&str; 3] = ["wal_keep_segments", "wal_keep_size", "wal_level"];
 
-/// The parameters of a change that PostgreSQL has to check: those that differ from before, and that
-/// it reads as they are written.
+/// Returns the parameters of a change that PostgreSQL has to validate. These are the parameters
+/// that differ from `before` and are passed to PostgreSQL untranslated.
 pub fn to_vet(given: &Map<String, Value>, before: Option<&Value>) -> Parameters {
     let was = |name: &str| before.and_then(|all| parameter_text(name, all.get(name)?));
     let ours =
@@ -149,7 +151,7 @@ pub fn to_vet(given: &Map<String, Value>, before: Option<&Value>) -> Parameters 
     texts.filter(|(name, text)| was(name).as_ref() != Some(text)).collect()
 }
 
-/// Sets the parameters that follow from the node itself, in place of the user's.
+/// Sets the parameters that are derived from the node itself, overriding the user's values.
 fn force(server: &Server, parameters: &mut Parameters) {
     let mut set = |name: &str, value: String| {
         parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
@@ -178,7 +180,8 @@ fn force(server: &Server, parameters: &mut Parameters) {
     }
 }
 
-/// Raises each value that is below its bound in the control file; returns those that were raised.
+/// Raises each value that is below its bound in the control file, and returns the raised
+/// parameters.
 fn raise_to_control(
     parameters: &mut Parameters,
     control: &BTreeMap<String, String>,
@@ -187,7 +190,8 @@ fn raise_to_control(
     raise(parameters, CONTROL_BOUNDS.into_iter().filter_map(bound))
 }
 
-/// Raises each value that is below its bound; returns those that were raised: (name, given, raised).
+/// Raises each value that is below its bound, and returns the raised parameters as (name, given,
+/// raised).
 pub fn raise(
     parameters: &mut Parameters,
     bounds: impl IntoIterator<Item = (&'static str, u64)>,
@@ -205,7 +209,8 @@ pub fn raise(
     raised
 }
 
-/// Arguments that raise those of `given` that are below their bounds in the control file.
+/// Returns arguments that raise the values in `given` that are below their bounds in the control
+/// file.
 pub fn raised_arguments(given: &[String], control: &BTreeMap<String, String>) -> Vec<String> {
     let pair = |argument: &String| {
         let (name, value) = argument.strip_prefix("--")?.split_once('=')?;
@@ -216,14 +221,16 @@ pub fn raised_arguments(given: &[String], control: &BTreeMap<String, String>) ->
     raised.into_iter().map(|(name, _, value)| format!("--{name}={value}")).collect()
 }
 
-/// The postmaster's arguments `--name=value` for all that ALTER SYSTEM must not win.
+/// Returns the postmaster arguments `--name=value` for all parameters that ALTER SYSTEM must not
+/// override.
 pub fn command_line(parameters: &Parameters) -> Vec<String> {
     let owned = parameters.iter().filter(|(name, _)| is_on_command_line(name));
     owned.map(|(name, value)| format!("--{name}={value}")).collect()
 }
 
-/// The whole text of postgresql.conf: the included file first, so that everything below it wins.
-/// `include` is `postgresql.base.conf` or the user's custom_conf; `recovery` comes last.
+/// Returns the complete text of postgresql.conf. The include directive comes first, so that all
+/// later lines override the included file. `include` is `postgresql.base.conf` or the user's
+/// custom_conf. The `recovery` settings come last.
 pub fn conf_text(include: &str, parameters: &Parameters, recovery: &Parameters) -> String {
     let mut text = String::from(
         "# Written by Surus and overwritten at the next change: set parameters in the dynamic\n\
@@ -243,7 +250,8 @@ pub fn conf_text(include: &str, parameters: &Parameters, recovery: &Parameters) 
     text
 }
 
-/// This text of postgresql.conf with a setting above all others: any other value of it wins, wherever it stands.
+/// Prepends a setting to the text of postgresql.conf, so that any other occurrence of the setting
+/// overrides it.
 pub fn with_default(text: &str, name: &str, value: &str) -> String {
     format!("{name} = {}\n{text}", quoted(value))
 }
@@ -252,7 +260,7 @@ pub fn with_default(text: &str, name: &str, value: &str) -> String {
 const MUTING: [&str; 4] =
     ["log_destination", "log_min_messages", "log_error_verbosity", "lc_messages"];
 
-/// Only the settings, one a line, those that would hide complaints last.
+/// Returns only the settings, one per line. Settings that could hide error messages come last.
 pub fn conf_settings(parameters: &Parameters) -> String {
     let mutes = |name: &str| MUTING.iter().any(|other| other.eq_ignore_ascii_case(name));
     let (last, first): (Vec<_>, Vec<_>) = parameters.iter().partition(|(name, _)| mutes(name));
@@ -260,8 +268,8 @@ pub fn conf_settings(parameters: &Parameters) -> String {
     lines.map(|(name, value)| format!("{name} = {}\n", quoted(value))).collect()
 }
 
-/// A value as the configuration file's scanner reads it back: between single quotes, with quotes
-/// and backslashes doubled and line ends spelt out.
+/// Quotes a value for a configuration file. The value is enclosed in single quotes, quotes and
+/// backslashes are doubled, and line breaks are escaped.
 pub fn quoted(value: &str) -> String {
     let mut out = String::from("'");
     for c in value.chars() {

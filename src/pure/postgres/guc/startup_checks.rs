@@ -1,23 +1,24 @@
-//! Settings that PostgreSQL reads without a complaint and does not start with: only a start holds them against each
-//! other, and against the data.
+//! Detects settings that PostgreSQL parses without error but that prevent it from starting.
+//! PostgreSQL checks them against each other and against the data directory only at startup.
 //!
-//! Source: what a postmaster checks before it opens its data (postmaster.c), and with the control file (xlog.c).
+//! Source: the postmaster's checks before it opens the data directory (postmaster.c) and against
+//! the control file (xlog.c).
 use serde_json::Value;
 
 use super::settings::Parameters;
 use crate::config::value::scalar::parse_int;
 
 const MIB: u64 = 1 << 20;
-/// Sizes of WAL of which a start demands two files.
+/// WAL size settings that must be at least two WAL segments.
 const WAL_SIZES: [&str; 2] = ["min_wal_size", "max_wal_size"];
 const FOR_SUPERUSERS: &str = "superuser_reserved_connections";
-/// Its value unless another is given.
+/// PostgreSQL's default for `superuser_reserved_connections`.
 const FOR_SUPERUSERS_DEFAULT: i64 = 3;
-/// PostgreSQL has it from 16 on.
+/// This setting exists since PostgreSQL 16.
 const FOR_OTHERS: &str = "reserved_connections";
 
-/// The settings among these that would keep PostgreSQL from starting, each with the reason. `segment_bytes`: size of a
-/// WAL file of the data; 0: it is not known.
+/// Returns the settings that would prevent PostgreSQL from starting, each with the reason.
+/// `segment_bytes` is the cluster's WAL segment size, or 0 if it is unknown.
 pub fn unfit_for_a_start(all: &Parameters, segment_bytes: u64) -> Vec<(&'static str, String)> {
     let least_mb = i64::try_from(2 * (segment_bytes / MIB)).unwrap_or(0);
     let sizes = WAL_SIZES.into_iter().filter_map(|name| {
@@ -28,7 +29,7 @@ pub fn unfit_for_a_start(all: &Parameters, segment_bytes: u64) -> Vec<(&'static 
     sizes.chain(reserved(all)).collect()
 }
 
-/// The setting by which no connection is left that any account may have.
+/// Returns the offending setting if every connection slot is reserved.
 fn reserved(all: &Parameters) -> Option<(&'static str, String)> {
     let max = number(all, "max_connections", None)?;
     let for_superusers = number(all, FOR_SUPERUSERS, None).unwrap_or(FOR_SUPERUSERS_DEFAULT);
@@ -38,7 +39,8 @@ fn reserved(all: &Parameters) -> Option<(&'static str, String)> {
     (reserved >= max).then(|| (name, why()))
 }
 
-/// The number that a setting is given, in this unit where it has one; names count in any case.
+/// Returns the numeric value of a setting, converted to `unit` if given. The name is matched
+/// case-insensitively.
 fn number(all: &Parameters, wanted: &str, unit: Option<&str>) -> Option<i64> {
     let (_, text) = all.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
     parse_int(&Value::from(text.as_str()), unit)

@@ -1,8 +1,8 @@
-//! The text of synchronous_standby_names.
+//! Formats and parses synchronous_standby_names.
 use std::collections::BTreeSet;
 
-/// `first` of the standbys by name: `a` for a single one, else `N (a,b)`. Without names it is the
-/// empty text, which switches waiting off.
+/// Formats a priority-based standby list: `a` for a single standby, otherwise `N (a,b)`. An empty
+/// set yields an empty string, which disables synchronous replication.
 pub fn first_names(count: u32, names: &BTreeSet<String>) -> String {
     let list = list(names);
     match names.len() {
@@ -12,7 +12,8 @@ pub fn first_names(count: u32, names: &BTreeSet<String>) -> String {
     }
 }
 
-/// `ANY n (a,b)`: a commit waits for any `count` of the standbys.
+/// Formats a quorum-based standby list, `ANY n (a,b)`. A commit waits for any `count` of the
+/// standbys.
 pub fn any_names(count: u32, names: &BTreeSet<String>) -> String {
     if names.is_empty() { String::new() } else { format!("ANY {} ({})", count.max(1), list(names)) }
 }
@@ -21,7 +22,7 @@ fn list(names: &BTreeSet<String>) -> String {
     names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(",")
 }
 
-/// A name as it stands there: bare if it is a plain identifier and no keyword.
+/// Quotes a standby name unless it is a plain identifier and not a keyword.
 pub fn quoted(name: &str) -> String {
     let letter = |b: u8| b.is_ascii_alphabetic() || b == b'_';
     let plain = name.bytes().next().is_some_and(letter)
@@ -30,15 +31,16 @@ pub fn quoted(name: &str) -> String {
     if plain { name.to_string() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// The standbys that every commit waits for: all names if as many are wanted as there are, none
-/// where PostgreSQL may choose among them, as in `1 (a,b)` or `ANY 1 (a,b)`.
+/// Returns the standbys that every commit waits for. That is all listed standbys if the count
+/// equals their number, and none if PostgreSQL can choose among them, as in `1 (a,b)` or `ANY 1
+/// (a,b)`.
 pub fn waited_for(setting: &str) -> BTreeSet<String> {
     let (count, names) = read(setting).unwrap_or_default();
     if count == names.len() { names.into_iter().collect() } else { BTreeSet::new() }
 }
 
-/// The number of standbys that commits wait for, and their names; `None` where they wait for none,
-/// or the setting cannot be read.
+/// Returns the number of standbys that commits wait for, and the listed names. Returns `None` if
+/// commits wait for no standby or the setting cannot be parsed.
 pub fn read(setting: &str) -> Option<(usize, Vec<String>)> {
     if setting.is_empty() {
         return None;
@@ -49,7 +51,7 @@ pub fn read(setting: &str) -> Option<(usize, Vec<String>)> {
     Some((count.ok()?, names)).filter(|(_, names)| !names.is_empty())
 }
 
-/// The names of a list with commas, without their quotes.
+/// Splits a comma-separated list into unquoted names.
 fn names_in(list: &str) -> Vec<String> {
     let (mut names, mut inside, mut last) = (vec![String::new()], false, ' ');
     for c in list.chars() {

@@ -1,9 +1,9 @@
-//! Do these rules of pg_hba.conf refuse a login, whatever its password?
+//! Determines whether pg_hba.conf rules reject a login regardless of its password.
 //!
-//! The first rule that fits decides, and a login that none fits is refused. Where the rule alone does
-//! not tell whether it fits (host names, groups, patterns, other files, TLS), both are possible, and
-//! refused is only what is refused either way.
-//! Source: the manual, "The pg_hba.conf File".
+//! The first matching rule decides, and a login that matches no rule is rejected. Some rules cannot
+//! be evaluated from their text alone (host names, groups, patterns, other files, TLS). In that
+//! case a login is reported as rejected only if it is rejected whether or not the rule matches.
+//! Source: the PostgreSQL manual, "The pg_hba.conf File".
 use core::net::IpAddr;
 
 use super::rule::{covers, method_and_options};
@@ -12,30 +12,30 @@ use super::{Word, fields, lists, quoted, unreadable};
 /// A login as the server sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
-    /// The way by which it comes.
+    /// The origin of the connection.
     pub way: Way,
-    /// Name of the database; `None`: it is for physical replication, which has none.
+    /// The database name, or `None` for physical replication, which has no database.
     pub database: Option<&'a str>,
-    /// Name of the role.
+    /// The role name.
     pub user: &'a str,
 }
 
-/// The way by which a login comes to the server.
+/// The origin of a connection to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// The server's Unix socket.
     Socket,
     /// TCP from this address.
     Address(IpAddr),
-    /// TCP from an address that is not known.
+    /// TCP from an unknown address.
     Elsewhere,
 }
 
 impl Way {
-    /// TCP from this host, of which a name does not tell the address.
+    /// Returns the origin of a TCP connection from `host`. A host name yields an unknown address.
     pub fn from_host(host: &str) -> Way {
         match host.parse::<IpAddr>() {
-            // The kernel connects to all of 127.0.0.0/8 from here.
+            // The kernel uses 127.0.0.1 as the source address for all of 127.0.0.0/8.
             Ok(IpAddr::V4(ip)) if ip.is_loopback() => Way::Address(IpAddr::from([127, 0, 0, 1])),
             Ok(ip) => Way::Address(ip),
             Err(_) => Way::Elsewhere,
@@ -44,7 +44,7 @@ impl Way {
 }
 
 impl Login<'_> {
-    /// A rule that lets this login in with that method.
+    /// Returns a rule that admits this login with the authentication method `method`.
     pub fn rule(&self, method: &str) -> String {
         let database = if self.database.is_some() { "all" } else { "replication" };
         let user = quoted(self.user);
@@ -59,7 +59,8 @@ impl Login<'_> {
     }
 }
 
-/// Whether something fits, the best last: a rule fits as well as its worst part, a list as its best.
+/// Whether a rule matches, ordered from worst to best. A rule matches as well as its worst field,
+/// and a list as well as its best item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     No,
@@ -67,8 +68,8 @@ enum Fit {
     Yes,
 }
 
-/// The reason for which these rules refuse a login; `None`: they may let it in, or PostgreSQL cannot
-/// read them.
+/// Returns the reason why the rules reject a login. Returns `None` if they may admit it or if
+/// PostgreSQL cannot parse them.
 pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
     if !unreadable(rules).is_empty() {
         return None;
@@ -103,7 +104,7 @@ fn connection(kind: &str, address: &[Vec<Word>], way: Way) -> Fit {
         ("local", Way::Socket) => Fit::Yes,
         ("local", _) | (_, Way::Socket) => Fit::No,
         ("host", way) => network(address, way),
-        // Only for connections with TLS or GSS encryption, or without.
+        // The other connection types match only with, or only without, TLS or GSS encryption.
         (_, way) => network(address, way).min(Fit::Maybe),
     }
 }
@@ -124,7 +125,7 @@ fn database(word: &Word, login: &Login) -> Fit {
     match (keyword(word), login.database) {
         _ if is_open(word) => Fit::Maybe,
         ("replication", database) => certain(database.is_none()),
-        // `all` is no replication.
+        // `all` does not match replication connections.
         (_, None) => Fit::No,
         ("all", _) => Fit::Yes,
         ("sameuser", Some(database)) => certain(database == login.user),
@@ -141,12 +142,13 @@ fn user(word: &Word, login: &Login) -> Fit {
     }
 }
 
-/// The word, where it is not between quotes and may have a meaning.
+/// Returns the token if it is unquoted and can therefore be a keyword, or else an empty string.
 fn keyword(word: &Word) -> &str {
     if word.is_quoted { "" } else { &word.text }
 }
 
-/// True for a pattern, a file of names and a group: what they fit stands elsewhere.
+/// Returns true for a pattern, a file of names or a group, which cannot be evaluated from the rule
+/// alone.
 fn is_open(word: &Word) -> bool {
     word.text.starts_with('/') || keyword(word).starts_with(['@', '+'])
 }
@@ -164,7 +166,7 @@ mod tests {
         refusal(&rules, &Login { way, database, user: "boss" }).is_some()
     }
 
-    /// Those of Patroni's own examples, of Debian and of Spilo.
+    /// The rules come from Patroni's examples, Debian and Spilo.
     #[test]
     fn usual_rules_let_surus_in() {
         let local = Way::from_host("127.0.0.2");
@@ -237,7 +239,7 @@ mod tests {
         }
     }
 
-    /// The advice helps: the rule that is to be added lets the login in.
+    /// The rule that is suggested to the operator must admit the login.
     #[test]
     fn the_rule_that_is_named_lets_it_in() {
         let ways = ["10.0.0.1", "fd00::1", "db1"].map(Way::from_host);

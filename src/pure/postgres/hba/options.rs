@@ -1,9 +1,12 @@
-//! The options of one rule of pg_hba.conf: does its method have all that it needs, and nothing that excludes the rest?
+//! Checks that a pg_hba.conf rule has all options that its method requires and no conflicting
+//! options.
 //!
-//! Source: the manual, "LDAP Authentication", "RADIUS Authentication" and "OAuth Authorization/Authentication", and
-//! what a server of 15 says of such lines (`tests/postgres/rules.rs` asks a real one).
+//! Source: the PostgreSQL manual, "LDAP Authentication", "RADIUS Authentication" and "OAuth
+//! Authorization/Authentication", and the errors that PostgreSQL 15 reports for such lines (an
+//! integration test compares them with a real server).
 
-/// True when PostgreSQL takes these options of a method together. Each of them belongs to it.
+/// Returns true if PostgreSQL accepts this combination of options. Every option must already be
+/// known to belong to `method`.
 pub fn fit_together(method: &str, options: &[(&str, &str)]) -> bool {
     match method {
         "ldap" => finds_a_user(options).unwrap_or(false),
@@ -17,8 +20,9 @@ fn value<'a>(options: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
     options.iter().find(|(option, _)| *option == name).map(|(_, value)| *value)
 }
 
-/// Where a user is found: under a name that is put together of two parts, or by a search, of which a URL may hold some
-/// parts. A server may be missing: it is looked up in the DNS.
+/// Checks that the LDAP options select either simple bind (a prefix or suffix) or search+bind,
+/// whose parameters may come from a URL. The server may be omitted, because PostgreSQL then looks
+/// it up in DNS.
 fn finds_a_user(options: &[(&str, &str)]) -> Option<bool> {
     let has = |names: &[&str]| names.iter().any(|name| value(options, name).is_some());
     let [base, attribute, filter] = value(options, "ldapurl").map_or(Some([false; 3]), in_url)?;
@@ -34,8 +38,8 @@ fn finds_a_user(options: &[(&str, &str)]) -> Option<bool> {
     Some(has_port && is_whole)
 }
 
-/// Whether a URL says where a search begins, which attribute it looks at, and has a filter; `None`: PostgreSQL cannot
-/// read it.
+/// Returns whether an LDAP URL contains a base DN, a search attribute and a filter, or `None` if
+/// PostgreSQL cannot parse it.
 fn in_url(url: &str) -> Option<[bool; 3]> {
     let (scheme, rest) = url.split_once("://")?;
     let scheme = scheme.to_lowercase();
@@ -46,7 +50,8 @@ fn in_url(url: &str) -> Option<[bool; 3]> {
     is_known.then(|| [path.is_some(), has(1), has(3)])
 }
 
-/// Other options have one value for each server, or one for all.
+/// Checks the RADIUS options. Each list must have either one value per server or a single value for
+/// all servers.
 fn names_servers(options: &[(&str, &str)]) -> Option<bool> {
     let list = |name: &str| entries(value(options, name).unwrap_or_default());
     let servers = list("radiusservers")?.len();
@@ -58,7 +63,7 @@ fn names_servers(options: &[(&str, &str)]) -> Option<bool> {
     Some(is_whole && are_ports && others.into_iter().all(|count| count == 0 || fits(count)))
 }
 
-/// The entries of a list, each perhaps between double quotes; `None`: PostgreSQL cannot read it.
+/// Splits a list whose entries may be double-quoted. Returns `None` if PostgreSQL cannot parse it.
 fn entries(list: &str) -> Option<Vec<&str>> {
     if list.trim().is_empty() {
         return Some(Vec::new());
@@ -74,7 +79,8 @@ fn entries(list: &str) -> Option<Vec<&str>> {
     parts.map(|part| Some(part.trim()).filter(is_entry)).collect()
 }
 
-/// PostgreSQL reads the number at the beginning, and takes none for 0.
+/// Returns true if PostgreSQL accepts `text` as a port. PostgreSQL parses the leading digits and
+/// rejects 0.
 fn is_port(text: &str) -> bool {
     let digits = text.trim_start().trim_start_matches(['+', '-']).trim_start_matches('0');
     digits.starts_with(|c: char| c.is_ascii_digit())
@@ -89,7 +95,8 @@ mod tests {
         fit_together(method, &options)
     }
 
-    /// The last good rules stayed until the next start, which failed on every node.
+    /// With an invalid rule, a server keeps its last valid rules until the next start, which then
+    /// fails on every node.
     #[test]
     fn a_user_is_found_by_a_name_or_by_a_search() {
         for (options, is_good) in [

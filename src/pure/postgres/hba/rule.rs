@@ -1,14 +1,15 @@
-//! One rule of pg_hba.conf: may PostgreSQL read it?
+//! Checks whether PostgreSQL can parse one pg_hba.conf rule.
 //!
-//! Source: the manual, "The pg_hba.conf File", and what a server of 15 says of each line below
-//! (`tests/postgres/rules.rs` asks a real one). Where the version is not known, a rule is refused only
-//! if every version refuses it.
+//! Source: the PostgreSQL manual, "The pg_hba.conf File", and the errors that PostgreSQL 15 reports
+//! for each line below (an integration test compares them with a real server). If the version is
+//! unknown, a rule is rejected only if every version rejects it.
 use core::net::{IpAddr, Ipv4Addr};
 
 use super::options::fit_together;
 use crate::postgres::version::{Feature, Version};
 
-/// The options that belong to some methods only. With any other one a server does not start.
+/// Options that are valid only for certain methods, with those methods. Any other combination
+/// prevents the server from starting.
 const OPTIONS: [(&[&str], &[&str]); 6] = [
     (&["map"], &["ident", "peer", "gss", "cert", "oauth"]),
     (&["krb_realm", "include_realm"], &["gss"]),
@@ -34,12 +35,13 @@ const OPTIONS: [(&[&str], &[&str]); 6] = [
     (&["issuer", "scope", "validator", "delegate_ident_mapping"], &["oauth"]),
 ];
 
-/// True when these fields make a rule that PostgreSQL of this version can read; `None`: of any.
+/// Returns true if `fields` form a rule that this PostgreSQL version can parse. If `version` is
+/// `None`, any version suffices.
 pub fn is_readable(fields: &[String], version: Option<Version>) -> bool {
     judged(fields, version).unwrap_or(false)
 }
 
-/// The method and its options; `None`: what stands before them makes no rule.
+/// Returns the method and its options, or `None` if the preceding fields are invalid.
 pub fn method_and_options(fields: &[String]) -> Option<(&String, &[String])> {
     let [kind, _databases, _users, rest @ ..] = fields else { return None };
     let rest = match kind.as_str() {
@@ -63,10 +65,10 @@ fn judged(fields: &[String], version: Option<Version>) -> Option<bool> {
     Some(can_use(kind, method, version) && fits && fit_together(method, &options))
 }
 
-/// The fields after an address, and after its mask where that stands apart.
+/// Returns the fields after the address, and after its mask if the mask is a separate field.
 fn after_address(fields: &[String]) -> Option<&[String]> {
     let (address, rest) = fields.split_first()?;
-    // Databases and users may be lists, an address may not.
+    // Databases and users may be lists, but an address may not.
     if address.contains(',') {
         return None;
     }
@@ -79,8 +81,8 @@ fn after_address(fields: &[String]) -> Option<&[String]> {
     (bits.parse::<u8>().ok()? <= bits_max).then_some(rest)
 }
 
-/// True where an address, with its `mask` if that stands apart, covers the client's; `None`: it is a
-/// name, or a word such as `samehost`.
+/// Returns whether an address range contains `client`. `mask` is used if the address is not in CIDR
+/// notation. Returns `None` for a host name or a keyword such as `samehost`.
 pub fn covers(address: &str, mask: &str, client: IpAddr) -> Option<bool> {
     let (network, mask) = match address.split_once('/') {
         Some((host, bits)) => {
@@ -102,12 +104,13 @@ fn number(ip: IpAddr) -> u128 {
     }
 }
 
-/// A numeric address, an IPv6 one perhaps with its zone (`fe80::1%eth0`).
+/// Parses a numeric address. An IPv6 address may have a zone (`fe80::1%eth0`).
 fn ip(text: &str) -> Option<IpAddr> {
     text.split('%').next()?.parse().ok().or_else(|| short_ipv4(text).map(IpAddr::V4))
 }
 
-/// `10`, `10.1`, `010.0.0.1`, `0x7f.1`: the C library reads them as addresses, too (inet_aton(3)).
+/// Parses abbreviated IPv4 addresses such as `10`, `10.1`, `010.0.0.1` and `0x7f.1`, which the C
+/// library also accepts (inet_aton(3)).
 fn short_ipv4(text: &str) -> Option<Ipv4Addr> {
     let part = |text: &str| match text.to_lowercase().strip_prefix("0x") {
         Some(digits) => u32::from_str_radix(digits, 16).ok(),
@@ -122,7 +125,7 @@ fn short_ipv4(text: &str) -> Option<Ipv4Addr> {
     fits.then(|| Ipv4Addr::from(upper() + last))
 }
 
-/// True when connections of this kind can be asked for this method.
+/// Returns true if the connection type `kind` supports `method`.
 fn can_use(kind: &str, method: &str, version: Option<Version>) -> bool {
     match method {
         "trust" | "reject" | "scram-sha-256" | "md5" | "password" | "ident" | "pam" | "ldap"
@@ -139,7 +142,7 @@ fn takes(method: &str, option: &str) -> bool {
     OPTIONS.iter().any(|(names, methods)| names.contains(&option) && methods.contains(&method))
 }
 
-/// True when an option about the client's certificate may have this value.
+/// Returns true if `value` is valid for a client certificate option.
 fn is_certified(method: &str, option: &str, value: &str, version: Option<Version>) -> bool {
     let is_new = version.is_none_or(|version| version.has(Feature::HBA_CLIENTNAME));
     let is_old = version.is_none_or(|version| !version.has(Feature::HBA_CLIENTNAME));
@@ -205,7 +208,7 @@ mod tests {
         }
     }
 
-    /// The last part fills what the others leave.
+    /// The last part fills the bytes that the other parts leave.
     #[test]
     fn short_addresses_have_the_values_of_the_c_library() {
         for (text, ip) in [
@@ -261,7 +264,8 @@ mod tests {
         assert_eq!([Some(17), Some(18), None].map(read), [false, true, true]);
     }
 
-    /// Rules for 13 were left out there, and those for a later one kept it from starting.
+    /// Rules that are valid in PostgreSQL 13 must not be dropped there, and rules for later
+    /// versions would prevent it from starting.
     #[test]
     fn options_for_certificates_changed_with_postgresql_14() {
         for (options, are_good) in [

@@ -1,11 +1,12 @@
-//! A position in the write-ahead log, in bytes since the beginning of time.
+//! The log sequence number (LSN), a byte position in the write-ahead log.
 use std::fmt;
 use std::str::FromStr;
 
 use crate::problem::Problem;
 use serde::{Deserialize, Serialize};
 
-/// Bytes of WAL; PostgreSQL prints it as two hexadecimal halves, `16/B374D848`.
+/// A byte position in the WAL. PostgreSQL prints it as two hexadecimal halves, such as
+/// `16/B374D848`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct Lsn(pub u64);
 
 impl fmt::Display for Lsn {
-    /// As Patroni and PostgreSQL print it: upper case, no zero padding.
+    /// Formats the LSN as Patroni and PostgreSQL do, in uppercase without zero padding.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:X}/{:X}", self.0 >> 32, self.0 & 0xFFFF_FFFF)
     }
@@ -31,7 +32,7 @@ impl FromStr for Lsn {
 }
 
 impl Lsn {
-    /// Bytes from `other` up to here; zero where `other` is ahead.
+    /// Returns the number of bytes from `other` to this LSN, or zero if `other` is ahead.
     pub fn since(self, other: Lsn) -> u64 {
         self.0.saturating_sub(other.0)
     }

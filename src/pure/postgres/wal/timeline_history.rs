@@ -1,32 +1,33 @@
-//! Timeline histories, and whether our WAL diverged from the leader's.
+//! Parses timeline histories and determines whether the local WAL has diverged from the leader's.
 use serde::{Deserialize, Serialize};
 
 use super::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
-/// The end of one timeline in a server's past: `timeline` was left for the next one at `at`.
+/// A timeline switch in a server's history: `timeline` ended at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switch {
-    /// The timeline that was left.
+    /// The timeline that ended.
     pub timeline: u32,
-    /// Position at which the next one began.
+    /// The LSN at which the next timeline started.
     pub at: Lsn,
 }
 
 /// A server's timeline and its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// Decimal digits, as pg_controldata prints them.
+    /// The system identifier in decimal digits, as pg_controldata prints it.
     pub system_identifier: String,
-    /// The timeline that it is on.
+    /// The server's current timeline.
     pub timeline: u32,
-    /// End of its WAL when it was asked.
+    /// The end of the server's WAL at the time of the query.
     pub position: Lsn,
-    /// Oldest first; empty on timeline 1.
+    /// The timeline switches, oldest first; empty on timeline 1.
     pub history: Vec<Switch>,
 }
 
-/// Reads a `0000000N.history` file: one `timeline LSN reason` per line, `#` comments.
+/// Parses a `0000000N.history` file, which has one `timeline LSN reason` entry per line and `#`
+/// comments.
 pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
     let mut switches: Vec<Switch> = Vec::new();
     for (number, line) in text.lines().enumerate() {
@@ -44,15 +45,16 @@ pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
     Ok(switches)
 }
 
-/// In place of the history of a timeline that is skipped: it has no parents.
+/// Content of the placeholder history file for a skipped timeline. It lists no parent timelines.
 pub const NO_WAY: &str = "# set aside by Surus: an earlier leader may have begun this timeline\n";
 
-/// This history leads from nowhere: PostgreSQL begins no timeline without a parent.
+/// Returns true for a placeholder history, which has no entries. PostgreSQL never creates a
+/// timeline without a parent.
 pub fn is_no_way(text: &str) -> bool {
     parse(text).is_ok_and(|switches| switches.is_empty())
 }
 
-/// The lines of a history that are older than `timeline`.
+/// Returns the history lines for timelines older than `timeline`.
 pub fn before(text: &str, timeline: u32) -> String {
     let older = |line: &&str| {
         let number = line.split_whitespace().next().and_then(|word| word.parse::<u32>().ok());
@@ -61,35 +63,35 @@ pub fn before(text: &str, timeline: u32) -> String {
     text.split_inclusive('\n').filter(older).collect()
 }
 
-/// The timeline of which a file in pg_wal has the name.
+/// Returns the timeline ID of a history file name in pg_wal.
 pub fn file_number(name: &str) -> Option<u32> {
     let number = name.strip_suffix(".history").filter(|number| number.len() == 8)?;
     u32::from_str_radix(number, 16).ok()
 }
 
-/// The end of our cluster's last run, as far as it matters for divergence.
+/// How the local server's last run ended, as far as it affects divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// A primary that wrote its shutdown checkpoint, whose record is at this position.
+    /// A primary that wrote its shutdown checkpoint record at this LSN.
     CleanPrimary { checkpoint: Lsn },
-    /// A primary that was killed: the end of its WAL is unknown.
+    /// A primary that crashed, so the end of its WAL is unknown.
     CrashedPrimary,
-    /// A standby that replayed (or must replay) up to here.
+    /// A standby that replayed, or must replay, up to this LSN.
     Standby { end: Lsn },
 }
 
-/// The answer, with the sentence that explains it.
+/// The result of a divergence check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// True when our WAL is not part of the leader's history, or may not be.
+    /// True if the local WAL is not, or may not be, part of the leader's history.
     pub yes: bool,
-    /// The reason, one sentence.
+    /// The reason for the result.
     pub because: String,
 }
 
-/// The difference between the leader's way to our timeline and ours: two nodes without contact may
-/// have begun timelines with the same number. `None`: it is the same timeline, as far as can be
-/// told; a server whose history file is gone cannot tell.
+/// Detects a timeline ID collision and describes how the two histories of `timeline` differ. Two
+/// nodes that are out of contact can create timelines with the same ID. Returns `None` if the
+/// histories match, or if the local history file is missing and they cannot be compared.
 pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Option<String> {
     let before = |switch: &&Switch| switch.timeline < timeline;
     let theirs: Vec<Switch> = leader.history.iter().filter(before).copied().collect();
@@ -97,7 +99,7 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
     if timeline > leader.timeline || ours == theirs {
         return None;
     }
-    // Only the place where the ways part: there may be hundreds of timelines.
+    // Show only the point where the histories diverge, because there may be hundreds of timelines.
     let common = ours.iter().zip(&theirs).take_while(|(own, their)| own == their).count();
     let way = |switches: &[Switch]| {
         let step = |s: &Switch| format!("{} at {}", s.timeline, s.at);
@@ -111,9 +113,11 @@ pub fn namesake(timeline: u32, ours: Option<&[Switch]>, leader: &Lineage) -> Opt
     ))
 }
 
-/// Two histories of one timeline that have the same parents. Each leader begins a timeline of its own, so that a
-/// person has made one of the two a primary: by a promotion at the very place where the other began, or without any.
-/// One that was written `by_hand`, never under a lease, is not the leader's past either. `None`: ours is the leader's.
+/// Detects two different histories of one timeline that have the same parents. Every leader creates
+/// its own timeline, so this happens only if an operator made one of the servers a primary, either
+/// by promoting it at the LSN where the other timeline started or without a promotion. A timeline
+/// that was written `by_hand`, never under a lease, is not part of the leader's history either.
+/// Returns `None` if the local history is the leader's.
 pub fn wrote_beside(timeline: u32, left: Left, by_hand: bool, leader: &Lineage) -> Option<String> {
     let was_primary = !matches!(left, Left::Standby { .. });
     let has_left = leader.history.iter().any(|switch| switch.timeline == timeline);
@@ -122,10 +126,11 @@ pub fn wrote_beside(timeline: u32, left: Left, by_hand: bool, leader: &Lineage) 
     })
 }
 
-/// Can a cluster on `timeline`, left as `left`, simply follow `leader`? `ours` is the history of
-/// that timeline as our own file has it.
+/// Determines whether a server on `timeline`, whose last run ended as `left`, has diverged from
+/// `leader`. `ours` is the local history of that timeline.
 ///
-/// Says no only when nothing we hold is absent from the leader's history; every doubt is a yes.
+/// Reports no divergence only if all local WAL is part of the leader's history. Any uncertainty is
+/// reported as divergence.
 pub fn divergence(
     timeline: u32,
     ours: Option<&[Switch]>,
@@ -212,7 +217,7 @@ mod tests {
         assert!(!divergence(2, None, standby(150), &leader).yes);
     }
 
-    /// Both the old leader and a replica without contact to it began timeline 3.
+    /// The old leader and a replica that was out of contact with it both created timeline 3.
     #[test]
     fn a_timeline_of_the_same_number_is_not_ours() {
         let theirs = leader(4, &[(1, 100), (2, 200), (3, 900)]);

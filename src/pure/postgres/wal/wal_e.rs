@@ -1,35 +1,38 @@
-//! The listing of `wal-e backup-list --detail LATEST`, and whether that backup is worth fetching.
+//! Parses the output of `wal-e backup-list --detail LATEST` and decides whether that backup is
+//! worth fetching.
 use super::lsn::Lsn;
 
 /// The latest backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
-    /// Position at which the backup begins.
+    /// The LSN at which the backup starts.
     pub start: Lsn,
-    /// Size of its data directory in bytes; `None`: a store of plain files does not list it.
+    /// Size of the backed-up data directory in bytes, or `None` for file storage, which does not
+    /// list it.
     pub bytes: Option<u64>,
 }
 
-/// A reason why no backup can be chosen.
+/// The reason why no backup can be chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The listing is incomplete, perhaps only this time.
+    /// The listing is incomplete, possibly only temporarily.
     Unreadable(String),
-    /// There is none, or more than one that is the latest.
+    /// The listing has no latest backup, or more than one.
     NotOne(usize),
 }
 
-/// Bounds of the WAL to replay: beyond them a copy from the primary is quicker.
+/// Limits on the WAL to replay. Beyond them, a base backup from the primary is faster.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The most WAL, in MiB.
+    /// Maximum amount of WAL in MiB.
     pub wal_megabytes: u64,
-    /// The most WAL, in percent of the backup's size.
+    /// Maximum amount of WAL as a percentage of the backup size.
     pub wal_percent: u64,
 }
 
 impl Limits {
-    /// True when the backup is worth fetching. `wal_bytes`: WAL that was written since it began.
+    /// Returns true if the backup is worth fetching. `wal_bytes` is the amount of WAL written since
+    /// the backup started.
     pub fn allow(&self, backup: &Backup, wal_bytes: u64) -> bool {
         let part = |bytes: u64| u128::from(bytes) * u128::from(self.wal_percent);
         u128::from(wal_bytes) < u128::from(self.wal_megabytes) << 20
@@ -37,7 +40,7 @@ impl Limits {
     }
 }
 
-/// Reads the listing: a header and one line, both with tabs.
+/// Parses the listing, which consists of a header and one row, both tab-separated.
 pub fn parse(text: &str) -> Result<Backup, Fault> {
     let mut lines = text.lines().filter(|line| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().unwrap_or_default().split('\t').map(str::trim).collect();
@@ -62,7 +65,7 @@ pub fn parse(text: &str) -> Result<Backup, Fault> {
     })
 }
 
-/// A segment of 16 MiB and the offset in it, both in hexadecimal.
+/// Converts the name of a 16 MiB segment and an offset within it, both hexadecimal, to an LSN.
 fn position(segment: &str, offset: &str) -> Option<Lsn> {
     let hex = |text: &str| u64::from_str_radix(text, 16).ok();
     let whole = segment.len() == 24 && segment.is_ascii();
@@ -112,7 +115,8 @@ mod tests {
         }
     }
 
-    /// Recorded of WAL-E 1.1.1 with a file:// prefix: it knows no sizes there, nor ends.
+    /// The row was recorded from WAL-E 1.1.1 with a file:// prefix, for which it lists neither
+    /// sizes nor end positions.
     /// Spec: WE-2, WE-3.
     #[test]
     fn without_a_size_only_the_megabytes_count() {

@@ -27,7 +27,7 @@ fn a_standby_has_no_target_and_follows_the_newest_timeline() {
     assert!(!found.contains_key("recovery_target_action"), "there is none to reach");
 }
 
-/// PostgreSQL would run a program `off`.
+/// Otherwise PostgreSQL would run a command named `off`.
 #[test]
 fn a_command_may_be_a_boolean_for_yaml() {
     let conf = map(json!({"restore_command": false, "recovery_target_inclusive": false}));
@@ -98,7 +98,8 @@ fn what_was_restored_is_promoted_unless_somebody_wrote_pause() {
     assert!(follows.follows && !follows.arguments.contains(&"--hot_standby=off".into()));
 }
 
-/// With a comment behind it, a `pause` counted as none: the cluster was promoted before anybody had looked at it.
+/// If `pause` with a trailing comment were not recognized, the cluster would be promoted before
+/// anyone could inspect it.
 #[test]
 fn a_pause_is_one_however_it_is_written() {
     let pauses = |conf: Option<Value>, auto_conf: &str| {
@@ -115,7 +116,7 @@ fn a_pause_is_one_however_it_is_written() {
     assert!(pauses(Some(json!({"recovery_target_action": "Pause"})), ""));
 }
 
-/// Source: patroni/patroni#1870. Nothing said that the cluster had been recovered past it.
+/// Otherwise the cluster would silently recover past the target. Source: patroni/patroni#1870.
 #[test]
 fn a_target_of_the_program_counts_where_the_section_has_none() {
     let counts = |conf: Option<Value>, auto_conf: &str| {
@@ -140,7 +141,7 @@ fn what_a_tool_wrote_is_read_as_postgresql_reads_it() {
     assert_eq!(setting_in(text, "port"), None);
 }
 
-/// A restore_command that was kept had twice as many backslashes each time it was written.
+/// The backslashes in a retained restore_command must not double each time it is written.
 #[test]
 fn a_setting_that_is_written_is_read_back() {
     for value in [r#"sed 's/\./_/' "%p""#, r"a\\b\", "x\ny", "", "'", r"\'"] {
@@ -161,7 +162,8 @@ fn recovery_settings_leave_auto_conf() {
     assert_eq!(without_recovery("standby_mode = on\nPause_At_Recovery_Target=1\n"), "");
 }
 
-/// PostgreSQL reads that file last: a standby would stop at the target of the backup that it was made from.
+/// PostgreSQL reads postgresql.auto.conf last, so a standby would stop at the recovery target of
+/// the backup that it was built from.
 #[test]
 fn nothing_that_a_backup_tool_wrote_for_its_recovery_stays() {
     let others = [

@@ -1,4 +1,4 @@
-//! Tests of the server's parameters and of postgresql.conf.
+//! Tests for the server parameters and the generated postgresql.conf.
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -21,7 +21,7 @@ fn render_known(
     change: impl Fn(&mut Server),
 ) -> Rendered {
     let settings = settings(parameters_given);
-    // Through the parser of pg_controldata: the two must agree on the names.
+    // Use the pg_controldata parser, because both modules must agree on the setting names.
     let control =
         controldata::parse(controldata::tests::SAMPLE).expect("the sample is whole").settings;
     let mut server = Server {
@@ -41,7 +41,7 @@ fn render_known(
     parameters(&server)
 }
 
-/// An invalid parameter that was there before kept operators from changing any other.
+/// An existing invalid parameter must not prevent operators from changing other parameters.
 #[test]
 fn only_what_changes_is_vetted_and_only_what_postgresql_reads_as_written() {
     let given = json!({"old_one": 1, "work_mem": "8MB", "wal_keep_segments": 8,
@@ -77,7 +77,8 @@ fn the_users_hba_file_and_lists_and_flags_are_kept() {
     assert!(found.warnings.is_empty());
 }
 
-/// With `archive_command: true` PostgreSQL ran a program `on`, and kept all of its WAL until the disk was full.
+/// Otherwise `archive_command: true` would make PostgreSQL run a command named `on` and retain all
+/// WAL until the disk is full.
 #[test]
 fn a_command_may_be_true_or_false() {
     let found = render(json!({"archive_mode": true, "Archive_Command": true}), |_| ());
@@ -176,8 +177,8 @@ fn logical_slots_bring_the_settings_that_they_need() {
     assert_eq!(value(true, true, "hot_standby_feedback"), "on");
 }
 
-/// Complaints are read in English: one that follows `lc_messages` is in the operator's language, and a
-/// wrong value passed the check.
+/// PostgreSQL's error messages are parsed in English. An error reported after `lc_messages` takes
+/// effect would be translated, and an invalid value would pass the check.
 #[test]
 fn settings_that_change_complaints_are_read_last() {
     let all = ["lc_messages", "log_min_messages", "work_mem"].map(|name| (name.into(), "x".into()));
@@ -185,7 +186,7 @@ fn settings_that_change_complaints_are_read_last() {
     assert!(text.starts_with("work_mem = "), "{text}");
 }
 
-/// A standby does not start with less than its primary had.
+/// A standby does not start with lower limits than its primary had.
 #[test]
 fn arguments_are_raised_to_what_the_control_file_demands() {
     let given = ["--max_connections=40", "--max_wal_senders=10", "--port=5"].map(String::from);
@@ -194,7 +195,7 @@ fn arguments_are_raised_to_what_the_control_file_demands() {
     assert_eq!(raised_arguments(&given, &control.into()), ["--max_connections=100"]);
 }
 
-/// They would start another cluster than the one that is managed.
+/// These settings would start a different cluster from the managed one.
 #[test]
 fn no_setting_leads_postgresql_to_other_files() {
     let found = render(json!({"data_directory": "/x", "Config_File": "/y", "x": null}), |_| ());
@@ -203,7 +204,7 @@ fn no_setting_leads_postgresql_to_other_files() {
     assert_eq!(found.warnings.len(), 2, "{:?}", found.warnings);
 }
 
-/// From 17 on PostgreSQL itself copies the slots.
+/// PostgreSQL 17 and later synchronize the slots natively.
 #[test]
 fn slots_are_synchronised_by_the_versions_that_can() {
     let is_set = |decodes, version| {
@@ -221,7 +222,8 @@ fn directories_are_read_from_a_list_as_postgresql_reads_it() {
     assert_eq!(found, [Path::new("/run/one"), Path::new("/run/my sockets")]);
 }
 
-/// Whatever the operator has lowered meanwhile, a standby starts. pg_controldata has other names for two of them.
+/// A standby must start regardless of which limits the operator has lowered. pg_controldata uses
+/// different names for two of them.
 #[test]
 fn each_limit_that_a_standby_needs_is_raised() {
     for (shown, name) in [
