@@ -1,38 +1,39 @@
-//! The error of everything that can fail here: one sentence for the operator.
+//! The error type of every fallible operation: one message for the operator.
 //!
-//! An error of the system ("permission denied") has to be given its place first, so none turns into
-//! a [`Problem`] by itself: see [`ResultExt`]. Code that has to tell failures apart needs an enum:
-//! a problem's text can be shown and handed on, not searched.
+//! A system error such as "permission denied" needs context first, so there is no automatic
+//! conversion to [`Problem`]; see [`ResultExt`]. Code that must distinguish failures needs an enum,
+//! because a problem's text can be displayed and passed on but not searched.
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A failure in one sentence: what went wrong, where, and what to do about it.
+/// An error message that says what failed, where, and what to do about it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Problem(String);
 
 impl Problem {
-    /// The problem that this sentence tells.
+    /// Creates a problem with the given message.
     pub fn new(sentence: impl Into<String>) -> Problem {
         Problem(sentence.into())
     }
 
-    /// True when these words are in the sentence. For tests: the program itself is built without.
+    /// Returns true if the message contains the given text. This method exists only for tests and
+    /// is not compiled into the product.
     #[cfg(any(test, feature = "testing"))]
     pub fn says(&self, words: &str) -> bool {
         self.0.contains(words)
     }
 }
 
-/// `{problem:.600}` cuts it off after 600 characters.
+/// `{problem:.600}` truncates the message to 600 characters.
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
     }
 }
 
-/// Shown as a text, as `expect` and `assert_eq!` have it.
+/// Formats the problem as a quoted string, for `expect` and `assert_eq!`.
 impl fmt::Debug for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, f)
@@ -53,14 +54,14 @@ impl From<&str> for Problem {
     }
 }
 
-/// For replies and records, which keep the sentence.
+/// Conversion for responses and records, which store the message.
 impl From<Problem> for String {
     fn from(problem: Problem) -> String {
         problem.0
     }
 }
 
-/// A [`Problem`] out of the words of `format!`.
+/// Creates a [`Problem`] from `format!` arguments.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! format_problem {
@@ -70,10 +71,10 @@ macro_rules! format_problem {
 }
 pub use format_problem as problem;
 
-/// Gives any error the place that makes it a sentence.
+/// Converts any error to a [`Problem`] by adding context.
 pub trait ResultExt<T> {
-    /// The problem `context: error`. `context` is formatted only when there is an error, so
-    /// `format_args!` costs nothing here.
+    /// Maps the error to the problem `context: error`. `context` is formatted only on error, so
+    /// `format_args!` costs nothing on success.
     fn context(self, context: impl fmt::Display) -> Result<T, Problem>;
 }
 

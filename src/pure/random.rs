@@ -1,9 +1,9 @@
-//! Randomness as a value: a generator whose state the caller holds, so that a run can be repeated.
+//! A pseudorandom generator whose state the caller owns, so that runs are reproducible.
 //!
-//! The fingerprint of a chart has a hash of its own: the build reads charts by themselves, without
-//! the rest of the crate.
+//! Chart fingerprints use a separate hash function, because the build script compiles the chart
+//! parser without the rest of the crate.
 
-/// The next number of splitmix64.
+/// Returns the next number of the splitmix64 sequence.
 pub fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mut z = *state;
@@ -12,7 +12,7 @@ pub fn next(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A number drawn from a text: always the same for the same text.
+/// Returns a deterministic hash of `text`.
 pub fn from_text(text: &str) -> u64 {
     text.bytes().fold(0, |drawn, byte| next(&mut (drawn ^ u64::from(byte))))
 }

@@ -1,14 +1,15 @@
-//! A value with several owners, which is copied only when one of them changes it.
+//! A copy-on-write value with shared ownership.
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Reads like the value itself; a clone costs nothing. Facts go to every peer and into every view.
+/// A copy-on-write wrapper that dereferences to its value and is cheap to clone. It is used for
+/// facts, which go to every peer and into every view.
 #[derive(Clone, Debug, Default)]
 pub struct Shared<T>(Arc<T>);
 
-/// The same value is equal to itself, and need not be compared.
+/// Skips the comparison if both sides point to the same value.
 impl<T: PartialEq> PartialEq for Shared<T> {
     fn eq(&self, other: &Shared<T>) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0

@@ -1,19 +1,20 @@
-//! The arithmetic of the watchdog device behind the guard: its timeout, when it is fed, and how long
-//! before a reset PostgreSQL has to be down. Patroni's section, Patroni's arithmetic (patroni-surface §5.16).
+//! Computes the timing of the watchdog device that backs up the guard: its timeout, when it is fed,
+//! and how long before a reset PostgreSQL must be stopped. The configuration section and the
+//! arithmetic follow Patroni.
 //!
-//! The daemon and the simulator go by these values; only the daemon has a device in the kernel.
+//! The daemon and the simulator both use these values, but only the daemon has a kernel device.
 use super::cluster::{Millis, NEVER};
 use super::config;
 use super::consensus::lease::{MARGIN_MS, renew_every_watched};
 use super::problem::{Problem, problem};
 
-/// The configured mode.
+/// The configured watchdog mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Off,
-    /// The watchdog is used where it works.
+    /// The watchdog is used if it works.
     Automatic,
-    /// This node leads only with a working watchdog.
+    /// This node becomes the leader only with a working watchdog.
     Required,
 }
 
@@ -27,18 +28,18 @@ impl Mode {
     }
 }
 
-/// The next step for an open device, when the lease's deadline has moved.
+/// The action to take on an open device when the lease deadline changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A renewal was answered: it counts anew.
+    /// A renewal was acknowledged, so the countdown restarts.
     Feed,
-    /// The cluster is paused: nothing may reset the machine.
+    /// The cluster is paused, so the host must not be reset.
     Close,
-    /// The lease is gone: it counts on until PostgreSQL is down.
+    /// The lease is lost, so the countdown continues until PostgreSQL is down.
     Leave,
 }
 
-/// The step that follows from the lease's new deadline.
+/// Returns the action for the new lease deadline.
 pub fn step(deadline: Option<Millis>) -> Step {
     match deadline {
         None => Step::Leave,
@@ -47,23 +48,25 @@ pub fn step(deadline: Option<Millis>) -> Step {
     }
 }
 
-/// Limit for one renewal and its answer, in ms.
+/// Time allowed for one renewal round trip, in ms.
 const RENEWAL_MS: Millis = 500;
 /// Time for the guard to stop PostgreSQL and for the daemon to close the device, in ms.
 const STOP_MS: Millis = 1_500;
 
-/// The shortest ttl in s that leaves time for all of it.
+/// The shortest `ttl`, in seconds, that leaves time for the renewals and the stop.
 const SHORTEST_TTL_S: u64 = 5;
 
-/// The shortest timeout in ms that a healthy host keeps: three renewals, then a stop in order.
+/// Returns the shortest timeout in ms that does not reset a healthy host: three renewals followed
+/// by an orderly stop.
 fn least_ms(ttl_ms: Millis) -> Millis {
     3 * renew_every_watched(ttl_ms) + RENEWAL_MS + STOP_MS
 }
 
-/// Checks that the timeout leaves time for that, and ends before the lease (WD-10).
+/// Checks that the timeout is long enough for a healthy host and expires before the lease does
+/// (WD-10).
 ///
 /// # Errors
-/// The limit that is missed, with the numbers.
+/// Returns an error that states the violated limit and its values.
 fn leaves_slack(timeout_s: i64, ttl_ms: Millis) -> Result<(), Problem> {
     let least_ms = least_ms(ttl_ms);
     let timeout_ms = in_ms(timeout_s);
@@ -87,11 +90,12 @@ fn in_ms(timeout_s: i64) -> Millis {
     u64::try_from(timeout_s).unwrap_or(0) * 1000
 }
 
-/// Default safety margin in s; with a short ttl it is a third of that, rounded up.
+/// Default safety margin in seconds. With a short `ttl`, the margin is a third of `ttl`, rounded
+/// up.
 const MARGIN_S_MAX: i64 = 5;
 
-/// Seconds without a renewal after which the machine resets: ttl − safety_margin, −1 means ttl / 2.
-/// `None` takes the default margin.
+/// Returns the seconds without a renewal after which the host is reset, which is ttl −
+/// safety_margin. A margin of −1 means ttl / 2, and `None` selects the default margin.
 fn timeout_s(ttl_ms: Millis, safety_margin_s: Option<i64>) -> i64 {
     let ttl_s = (ttl_ms / 1000) as i64;
     match safety_margin_s {
@@ -101,8 +105,8 @@ fn timeout_s(ttl_ms: Millis, safety_margin_s: Option<i64>) -> i64 {
     }
 }
 
-/// The timeout in s that this section asks for. Where the device is required and no margin is set,
-/// a short ttl leaves as much of one as it can.
+/// Returns the timeout in seconds that the configuration requests. If the device is required and no
+/// margin is set, the margin shrinks as needed to fit a short `ttl`.
 fn wanted_s(config: &config::Watchdog, ttl_ms: Millis) -> i64 {
     let seconds = timeout_s(ttl_ms, config.safety_margin_s);
     match (Mode::of(config), config.safety_margin_s) {
@@ -114,55 +118,58 @@ fn wanted_s(config: &config::Watchdog, ttl_ms: Millis) -> i64 {
 /// The countdown of an open device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Countdown {
-    /// The ttl under which it counts, in ms.
+    /// The `ttl` that applies to the countdown, in ms.
     pub ttl_ms: Millis,
-    /// The time without a renewal after which the machine is reset, in s.
+    /// The time without a renewal after which the host is reset, in seconds.
     pub timeout_s: i64,
 }
 
 impl Countdown {
-    /// The countdown that this section asks for.
+    /// Returns the countdown that the configuration requests.
     ///
     /// # Errors
-    /// A ttl or a margin that leaves no time for a renewal, with the numbers.
+    /// Returns an error, with the values, if `ttl` or the margin leaves no time for a renewal.
     pub fn new(config: &config::Watchdog, ttl_ms: Millis) -> Result<Countdown, Problem> {
         let timeout_s = wanted_s(config, ttl_ms);
         leaves_slack(timeout_s, ttl_ms)?;
         Ok(Countdown { ttl_ms, timeout_s })
     }
 
-    /// The timeout in ms.
+    /// Returns the timeout in ms.
     pub fn timeout_ms(&self) -> Millis {
         in_ms(self.timeout_s)
     }
 
-    /// True when it ends before a lease of this ttl, and no healthy host is reset by it.
+    /// Returns true if the timeout expires before a lease of this `ttl` and does not reset a
+    /// healthy host.
     pub fn fits(&self, ttl_ms: Millis) -> bool {
         leaves_slack(self.timeout_s, ttl_ms).is_ok()
     }
 
-    /// False where the device is to be closed, as its timeout could not follow the ttl and does not fit it. One that
-    /// is required counts on.
+    /// Returns false if the device must be closed because its timeout could not be adjusted to fit
+    /// `ttl`. A required device always stays open.
     pub fn may_stay(&self, config: &config::Watchdog) -> bool {
         Mode::of(config) == Mode::Required || self.fits(self.ttl_ms)
     }
 
-    /// The timeout in s that counts from now on, of a device that was asked for `wanted_s` and took `took_s`: a
-    /// longer one than was asked for may outlast the lease, and the shorter of it and the present one stays.
+    /// Returns the timeout in seconds to use after the device was asked for a timeout and chose
+    /// `took_s`. A timeout longer than requested could outlast the lease, so in that case the
+    /// shorter of `took_s` and the current timeout is kept.
     pub fn kept_s(&self, wanted_s: i64, took_s: i64) -> i64 {
         if took_s <= wanted_s { took_s } else { took_s.min(self.timeout_s) }
     }
 
-    /// The time in s for which the device may count when it is fed now, under a lease with this deadline. An answer
-    /// that comes late, as after a freeze, leaves less than the timeout. `None`: there is none, and it is not fed.
+    /// Returns the timeout in seconds to use if the device is fed now, under a lease with this
+    /// deadline. A late acknowledgment, for example after a freeze, leaves less than the full
+    /// timeout. Returns `None` if no time is left, in which case the device is not fed.
     pub fn lasts_s(&self, deadline: Millis, now: Millis) -> Option<i64> {
         let lease_end = deadline + MARGIN_MS + self.reserve_ms();
         let left_s = (lease_end.saturating_sub(now) / 1000).cast_signed();
         Some(self.timeout_s.min(left_s)).filter(|seconds| *seconds > 0)
     }
 
-    /// Time in ms by which PostgreSQL has to be stopped before its lease demands it, so that the device can be closed
-    /// in time.
+    /// Returns how much earlier than the lease requires PostgreSQL must be stopped, in ms, so that
+    /// the device can be closed in time.
     pub fn reserve_ms(&self) -> Millis {
         (self.ttl_ms + STOP_MS).saturating_sub(MARGIN_MS + self.timeout_ms())
     }
@@ -187,7 +194,7 @@ mod tests {
         assert_eq!((timeout_s(30_000, None), timeout_s(6_000, None)), (25, 4), "nobody wrote one");
     }
 
-    /// A ttl of six seconds with the margin of five reset healthy hosts.
+    /// A `ttl` of six seconds with a margin of five would reset healthy hosts.
     /// Spec: WD-1, WD-10.
     #[test]
     fn a_timeout_without_slack_is_refused_with_the_numbers() {
@@ -214,7 +221,8 @@ mod tests {
         assert!(leaves_slack(timeout_s(30_000, Some(0)), 30_000).is_err(), "later than the guard");
     }
 
-    /// With the majority gone, PostgreSQL is down and the device closed before it resets a healthy host.
+    /// When the majority is lost, PostgreSQL is stopped and the device is closed before it resets a
+    /// healthy host.
     /// Spec: WD-10.
     #[test]
     fn the_guard_stops_postgresql_before_the_device_resets_the_machine() {
@@ -229,7 +237,7 @@ mod tests {
         }
     }
 
-    /// Of each limit the last millisecond counts as enough.
+    /// Both limits are inclusive.
     #[test]
     fn a_timeout_at_a_limit_is_taken() {
         assert_eq!((least_ms(8_004), leaves_slack(5, 8_004)), (5_000, Ok(())));
@@ -248,7 +256,7 @@ mod tests {
         assert_eq!(known, [automatic, automatic, required, required, Mode::Off]);
     }
 
-    /// A timeout that was right for a long lease outlasts a short one.
+    /// A timeout that suits a long lease outlasts a short lease.
     /// Spec: WD-10.
     #[test]
     fn a_device_that_does_not_fit_stays_where_it_is_required() {
@@ -268,7 +276,7 @@ mod tests {
         assert_eq!([18, 20, 21, 24].map(|took_s| countdown.kept_s(20, took_s)), [18, 20, 21, 22]);
     }
 
-    /// In full it would count beyond the lease.
+    /// The full timeout would extend beyond the lease.
     #[test]
     fn a_late_answer_feeds_for_what_is_left_of_the_lease() {
         let countdown = Countdown::new(&required(None), 30_000).expect("there is time");
