@@ -1,9 +1,9 @@
-//! Recorded transitions, walked again by today's code.
+//! Replays recorded transitions with the current code.
 //!
-//! A record has the state and the knowledge of a machine; the next one has the input that followed
-//! and the new state. So one pair is enough to ask today's charts and flows for their decision, and
-//! for its reason: no clock, no disk, and no other machine is needed. Records of a dump, of a
-//! stopped node's journal and of a simulated run are the same.
+//! A record contains a machine's state and knowledge, and the next record contains the following
+//! input and the new state. One pair of records is therefore enough to get the decision of the
+//! current charts and flows, and its reason, without a clock, a disk or another machine. Dumps, the
+//! journal of a stopped node and simulated runs all use the same record format.
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -12,32 +12,32 @@ use super::machine::{Flow, FollowsSituation, Input, Machine, Record};
 
 pub mod history;
 
-/// The result of walking a recorded transition again by today's code.
+/// The result of replaying a recorded transition with the current code.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Again {
-    /// The comparison with the record.
+    /// How the replay compares with the record.
     pub outcome: Outcome,
-    /// The guards that were asked, in order, with their answers.
+    /// The guards that were evaluated, in order, with their results.
     pub guards: Vec<(&'static str, bool)>,
-    /// The chart has changed since.
+    /// Whether the chart has changed since the transition was recorded.
     pub other_chart: bool,
 }
 
-/// The comparison of a recorded transition with today's.
+/// How a replayed transition compares with the recorded one.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// It leads to the same state and the same knowledge.
+    /// The replay leads to the same state and knowledge.
     Same,
-    /// The first record of its machine, whose knowledge came with its input.
+    /// The record is its machine's first, and its knowledge came with the input.
     Began,
-    /// It cannot be walked again, for this reason.
+    /// The transition cannot be replayed, for the given reason.
     Unknown(String),
-    /// It would lead to another state, or to other knowledge.
+    /// The replay leads to a different state or different knowledge.
     Otherwise(String),
 }
 
-/// Walks the transition from `before` to `after` (records of one machine) again. `before` is not
-/// needed for a machine's first record.
+/// Replays the transition from `before` to `after`, which are records of the same machine. `before`
+/// is not needed for a machine's first record.
 pub fn again(flow: &str, before: Option<&Value>, after: &Value) -> Again {
     any::visit(flow, Walk { before, after })
         .unwrap_or_else(|| unknown(format!("there is no flow `{flow}`")))

@@ -1,10 +1,11 @@
-//! A file of recorded transitions: a dump, several dumps, or the history of a simulated run.
+//! Reads and writes files of recorded transitions: a dump, several dumps or the history of a
+//! simulated run.
 use serde_json::{Map, Value};
 
 use super::{Again, again};
 use crate::problem::{Problem, ResultExt, problem};
 
-/// The shape of [`History::file`].
+/// The schema version of [`History::file`].
 pub const SCHEMA: u64 = 1;
 
 /// One transition of one machine of one node.
@@ -12,16 +13,16 @@ pub const SCHEMA: u64 = 1;
 pub struct Transition {
     /// Name of the node.
     pub node: String,
-    /// Id of the flow.
+    /// ID of the flow.
     pub flow: String,
-    /// Time of the transition, as the file has it: wall clock, or simulated milliseconds.
+    /// Time of the transition as stored in the file: wall-clock time or simulated milliseconds.
     pub at: String,
-    /// The journal's record, with its input where that was kept.
+    /// The journal record, including its input if that was stored.
     pub record: Value,
 }
 
 impl Transition {
-    /// A field of the record as text; empty where it is absent.
+    /// Returns a field of the record as text, or an empty string if it is absent.
     pub fn text(&self, field: &str) -> &str {
         self.record.get(field).and_then(Value::as_str).unwrap_or_default()
     }
@@ -34,7 +35,7 @@ impl Transition {
         (&self.node, &self.flow) == (&other.node, &other.flow)
     }
 
-    /// The same transition for the same cause, whatever the knowledge was.
+    /// Returns true for the same transition with the same cause, regardless of the knowledge.
     pub fn is_like(&self, other: &Transition) -> bool {
         let told = |t: &Transition| {
             [t.text("from").to_owned(), t.text("to").to_owned(), t.text("cause").to_owned()]
@@ -43,23 +44,24 @@ impl Transition {
     }
 }
 
-/// The arbiter's decision about the next leader, as the log has it.
+/// The arbiter's decision about the next leader, as stored in the Raft log.
 pub type Decision = Value;
 
 /// The transitions and decisions of a file.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// In the order in which they happened.
+    /// The transitions in chronological order.
     pub transitions: Vec<Transition>,
-    /// The arbiter's decisions, without repetitions that follow each other.
+    /// The arbiter's decisions, without consecutive duplicates.
     pub decisions: Vec<Decision>,
 }
 
 impl History {
-    /// Reads a file's text.
+    /// Parses the text of a file.
     ///
     /// # Errors
-    /// One sentence with line and column where the text is no JSON, or what is missing in it.
+    /// Returns an error with the line and column of invalid JSON, or with the name of a missing
+    /// field.
     pub fn parse(text: &str) -> Result<History, Problem> {
         let value: Value = serde_json::from_str(text).map_err(|error| {
             let (line, column) = (error.line(), error.column());
@@ -76,7 +78,7 @@ impl History {
         if history.transitions.is_empty() {
             return Err("it holds no transitions".into());
         }
-        // Machines of one node are listed one after the other; time puts them in order again.
+        // A node's transitions are listed machine by machine, so restore the chronological order.
         history.transitions.sort_by(|a, b| order(&a.at).cmp(&order(&b.at)));
         history.decisions.dedup();
         Ok(history)
@@ -106,7 +108,8 @@ impl History {
         for machine in machines {
             let flow = machine["flow"].as_str().ok_or("a machine without `flow`")?;
             for row in machine["transitions"].as_array().into_iter().flatten() {
-                // A running daemon shows the record inside a row; a stopped one's journal is rows.
+                // A running daemon nests the record inside the row. In a stopped daemon's journal,
+                // the row is the record.
                 let record = row.get("record").filter(|r| !r.is_null()).unwrap_or(row);
                 let at = row.get("at_wall").or(row.get("wall")).and_then(Value::as_str);
                 let at = at.unwrap_or_default().to_owned();
@@ -133,7 +136,7 @@ impl History {
         Ok(())
     }
 
-    /// The transition at this index, walked again by today's code.
+    /// Replays the transition at the given index with the current code.
     pub fn again(&self, place: usize) -> Again {
         let after = &self.transitions[place];
         let earlier = self.transitions[..place].iter().rev();
@@ -141,7 +144,7 @@ impl History {
         again(&after.flow, before.map(|before| &before.record), &after.record)
     }
 
-    /// The first index at which two histories differ; `None` where they are the same.
+    /// Returns the first index at which two histories differ, or `None` if they are the same.
     pub fn parts_from(&self, other: &History) -> Option<usize> {
         let pairs = self.transitions.iter().zip(&other.transitions);
         let differ = pairs.enumerate().find(|(_, (one, two))| !one.is_like(two)).map(|(at, _)| at);
@@ -150,7 +153,7 @@ impl History {
         differ.or((shorter < longer).then_some(shorter))
     }
 
-    /// The file of a run: `about` goes beside its transitions.
+    /// Returns the history file of a run. The fields of `about` are stored next to the transitions.
     pub fn file(about: Map<String, Value>, transitions: &[Transition]) -> Value {
         let row = |t: &Transition| serde_json::json!({"at": t.at, "node": t.node, "flow": t.flow, "record": t.record});
         let mut file = Map::new();
@@ -161,7 +164,7 @@ impl History {
     }
 }
 
-/// Simulated milliseconds by number, wall clock by text.
+/// Returns a sort key that orders simulated milliseconds numerically and wall-clock times as text.
 fn order(at: &str) -> (u64, &str) {
     at.parse().map_or((0, at), |ms| (ms, ""))
 }
