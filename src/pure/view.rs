@@ -1,7 +1,7 @@
-//! A node's view of itself and its cluster: the one value that REST, `ctl`, metrics and `dump`
-//! read.
+//! A node's view of itself and its cluster. REST, `ctl`, metrics and `dump` all read this one
+//! value.
 //!
-//! Assembled by the consensus thread and the node's actor; never waits for Raft.
+//! The consensus thread and the node's actor assemble the view. Reading it never waits for Raft.
 mod promises;
 mod recorded;
 mod reports;
@@ -21,40 +21,43 @@ pub use reports::Reports;
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct View {
-    /// CLOCK_BOOTTIME of this node when the view was made.
+    /// This node's CLOCK_BOOTTIME when the view was created.
     pub now: Millis,
-    /// This node's id in Raft.
+    /// This node's Raft ID.
     pub own_id: RaftId,
     /// This node's configured `name`.
     pub own_name: String,
-    /// The replicated state, as far as it is applied here.
+    /// The replicated state as applied on this node.
     pub cluster: ClusterState,
-    /// This node's place in Raft's group.
+    /// This node's Raft status.
     pub raft: RaftView,
     /// The lease, as this node knows it.
     pub lease: LeaseView,
-    /// Latest facts of every member that sent any, by Raft id; our own included.
+    /// The latest facts of every member that has sent any, including this node, by Raft ID.
     pub facts: BTreeMap<RaftId, Heard>,
-    /// The obstacle on this node's way into a cluster, in words; `None` once it is in one.
+    /// A description of what prevents this node from joining a cluster, or `None` once it has
+    /// joined.
     pub joining: Option<String>,
-    /// This node holds the lease and does not write, and by the latest facts another member could take over.
+    /// Whether this node holds the lease without accepting writes while another member could take
+    /// over, according to the latest facts.
     #[serde(default)]
     pub another_can_lead: bool,
-    /// This node has just come back, and may not know yet what was agreed on meanwhile.
+    /// Whether this node has just restarted and may not yet know what was committed in the
+    /// meantime.
     #[serde(default)]
     pub is_returning: bool,
 }
 
-/// A member's facts, with the time of their arrival.
+/// A member's facts and the time at which they arrived.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Heard {
     /// The facts as the member sent them.
     pub facts: Shared<Facts>,
-    /// Arrival of the last facts that came directly from the member, on this node's clock.
+    /// Arrival time of the last facts that came directly from the member, on this node's clock.
     pub heard_at: Millis,
 }
 
-/// The shortest silence by which a member counts as gone, in ms.
+/// Minimum time without a report, in ms, after which a member is considered unreachable.
 const SILENCE_MS_MIN: Millis = 10_000;
 
 impl Heard {
@@ -67,13 +70,13 @@ impl Heard {
     }
 }
 
-/// The members whose latest facts are too old to decide by.
+/// Returns the members whose latest facts are too old to be used for decisions.
 pub fn silent(facts: &BTreeMap<RaftId, Heard>, now: Millis, loop_wait_ms: Millis) -> Vec<RaftId> {
     let old = facts.iter().filter(|(_, heard)| !heard.is_fresh(now, loop_wait_ms));
     old.map(|(id, _)| *id).collect()
 }
 
-/// The other members of which no facts have arrived for a while, or none at all.
+/// Returns the other members that have sent no recent facts.
 pub fn absent(
     own: RaftId,
     cluster: &ClusterState,
@@ -85,7 +88,8 @@ pub fn absent(
     cluster.members.keys().filter(|id| **id != own && !is_heard(id)).copied().collect()
 }
 
-/// The latest facts of the other members that are young enough to decide by.
+/// Returns the latest facts of the other members, if they are recent enough to be used for
+/// decisions.
 pub fn others(
     own: RaftId,
     facts: &BTreeMap<RaftId, Heard>,
@@ -96,73 +100,76 @@ pub fn others(
     fresh.filter(|(id, _)| **id != own).map(|(_, heard)| &*heard.facts).collect()
 }
 
-/// Raft, as this node sees it.
+/// The Raft status as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RaftView {
-    /// Identity of Raft's group, drawn at its founding; empty before.
+    /// The Raft cluster ID, which is generated when the cluster is formed; empty before that.
     pub cluster_id: String,
-    /// This node's id.
+    /// This node's Raft ID.
     pub id: RaftId,
-    /// `leader`, `follower`, `candidate`, `pre_candidate`, `outside` (no group yet).
+    /// The Raft role: `leader`, `follower`, `candidate`, `pre_candidate`, or `outside` if the node
+    /// is not in a Raft cluster yet.
     pub role: String,
-    /// Its current term.
+    /// The current term.
     pub term: u64,
-    /// The arbiter's id; 0 when unknown.
+    /// The arbiter's ID, or 0 if it is unknown.
     pub leader: RaftId,
     /// The last index that is known to be committed.
     pub commit: u64,
-    /// The last index whose entry is applied here.
+    /// The last index that this node has applied.
     pub applied: u64,
-    /// The first index that the log still holds.
+    /// The first index that is still in the Raft log.
     pub first_index: u64,
-    /// The last index of the log, committed or not.
+    /// The last index in the Raft log, whether committed or not.
     pub last_index: u64,
-    /// The term of its last entry.
+    /// The term of the last log entry.
     #[serde(default)]
     pub last_term: u64,
-    /// Ids of the members with a vote.
+    /// IDs of the voting members.
     pub voters: Vec<RaftId>,
-    /// Ids of the members without a vote.
+    /// IDs of the non-voting members.
     pub learners: Vec<RaftId>,
     /// All other members.
     pub peers: Vec<PeerView>,
-    /// A majority confirmed the arbiter within the last ttl, as far as this node knows.
+    /// Whether, as far as this node knows, a majority confirmed the arbiter within the last `ttl`.
     pub quorum: bool,
-    /// The last time (own clock) that this node had proof of a quorum; 0: never.
+    /// The last time at which this node had evidence of a quorum, on the local clock, or 0 if it
+    /// never had.
     pub quorum_at: Millis,
-    /// The same by the wall clock, in seconds of the Unix epoch: Patroni's `dcs_last_seen`. 0: never.
+    /// `quorum_at` as wall-clock seconds since the Unix epoch (Patroni's `dcs_last_seen`), or 0 if
+    /// there never was a quorum.
     pub quorum_at_epoch_s: u64,
     /// Number of durable writes of the Raft log since the daemon started.
     pub fsync_count: u64,
-    /// Duration of the last one, in µs.
+    /// Duration of the last durable write, in µs.
     pub fsync_last_us: u64,
-    /// Duration of the slowest one, in µs.
+    /// Duration of the slowest durable write, in µs.
     pub fsync_max_us: u64,
-    /// The last second, counted from 1970, at which the certificate counts that this node shows to the others; `None`:
-    /// it shows none.
+    /// The last second, since the Unix epoch, at which this node's peer certificate is valid, or
+    /// `None` if it has no certificate.
     pub certificate_ends_at: Option<i64>,
 }
 
-/// Another member, as this node's Raft sees it.
+/// Another member's Raft status as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PeerView {
-    /// Its id in Raft.
+    /// The peer's Raft ID.
     pub id: RaftId,
-    /// Its configured `name`.
+    /// The peer's configured `name`.
     pub name: String,
-    /// `host:port` of its Raft port.
+    /// The peer's Raft address as `host:port`.
     pub addr: String,
-    /// It is connected and has greeted.
+    /// Whether the peer is connected and has completed the handshake.
     pub connected: bool,
-    /// The last index that it has replicated; `None` unless this node is the arbiter.
+    /// The last index that the peer has replicated; `None` unless this node is the arbiter.
     pub matched: Option<u64>,
-    /// Arrival of its latest facts, on this node's clock; `None`: none arrived. It is later than
-    /// [`Heard::heard_at`] if the arbiter relayed them.
+    /// Arrival time of the peer's latest facts on this node's clock, or `None` if none have
+    /// arrived. It is later than [`Heard::heard_at`] if the arbiter relayed them.
     pub last_heard: Option<Millis>,
 }
 
 impl RaftView {
-    /// The members that this node has no connection to.
+    /// Returns the members to which this node has no connection.
     pub fn disconnected(&self) -> impl Iterator<Item = RaftId> {
         self.peers.iter().filter(|peer| !peer.connected).map(|peer| peer.id)
     }
@@ -171,39 +178,45 @@ impl RaftView {
 /// The leader lease, as this node knows it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseView {
-    /// This node is the holder, its deadline has not passed, and it knows all that was agreed on before.
+    /// Whether this node is the holder, its deadline has not passed, and it has applied all earlier
+    /// entries.
     pub held: bool,
-    /// Number of the lease in force, else of the last one.
+    /// The epoch of the current lease, or of the last lease if there is none.
     pub epoch: u64,
-    /// Time (own clock) until which this node's PostgreSQL may write; `None`: it holds no confirmed lease.
+    /// The time on the local clock until which this node's PostgreSQL may accept writes, or `None`
+    /// if the node holds no confirmed lease.
     pub deadline: Option<Millis>,
-    /// The earliest time (own clock) at which the lease may be declared over; `None` unless this node is the arbiter.
+    /// The earliest time on the local clock at which the lease may be declared expired; `None`
+    /// unless this node is the arbiter.
     pub not_before: Option<Millis>,
-    /// No arbiter answers, and the leader goes on by the promises of all members that could lead: this
-    /// node is that leader, or has promised.
+    /// Whether this node takes part in failsafe mode, as the leader or as a member that has
+    /// promised. In that mode no arbiter responds, and the leader continues on the promises of all
+    /// potential leaders.
     #[serde(default)]
     pub failsafe: bool,
-    /// The promises that this leader has while no arbiter answers it; `None`: one does, or it does not lead.
+    /// The promises that this leader holds while no arbiter responds. It is `None` if an arbiter
+    /// responds or this node is not the leader.
     #[serde(default)]
     pub promises: Option<Promises>,
 }
 
-/// The node's running flows and its guard; published by the node's actor.
+/// The node's running flows and its guard, as published by the node's actor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LocalView {
     /// The running flows, sorted by name.
     pub machines: Vec<MachineView>,
-    /// The HA cycle's one sentence, in Patroni's manner.
+    /// The HA loop's status message, in Patroni's style.
     pub sentence: String,
-    /// The guard beside PostgreSQL; all zero without one.
+    /// The guard of this node's PostgreSQL; all zero if there is none.
     pub guard: GuardView,
-    /// The kernel's watchdog behind the guard.
+    /// The kernel watchdog that backs up the guard.
     #[serde(default)]
     pub watchdog: WatchdogView,
-    /// Patroni's name of the restart, reinitialise or other long task that is running; `None`: none is.
+    /// Patroni's name for the running restart, reinitialization or other long task, or `None` if
+    /// there is none.
     pub busy: Option<String>,
-    /// The last second, counted from 1970, at which the certificate of the REST interface counts; `None`: it shows
-    /// none.
+    /// The last second, since the Unix epoch, at which the REST API's certificate is valid, or
+    /// `None` if it has no certificate.
     #[serde(default)]
     pub rest_certificate_ends_at: Option<i64>,
 }
@@ -211,72 +224,74 @@ pub struct LocalView {
 /// The guard process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct GuardView {
-    /// Its process id; `None`: it does not run.
+    /// The guard's PID, or `None` if it is not running.
     pub pid: Option<u32>,
-    /// It stops PostgreSQL at its deadline.
+    /// Whether the guard will stop PostgreSQL at its deadline.
     pub armed: bool,
-    /// The lease that it was last armed for; 0: none.
+    /// The epoch of the lease for which the guard was last armed, or 0 if there is none.
     pub epoch: u64,
-    /// Time (own clock) at which it stops PostgreSQL; `None` unless it is armed.
+    /// The time on the local clock at which the guard stops PostgreSQL; `None` unless it is armed.
     pub deadline: Option<Millis>,
-    /// The number of times that it had to stop PostgreSQL.
+    /// The number of times that the guard had to stop PostgreSQL.
     pub fenced_count: u64,
-    /// Duration of the last of these stops in ms; `None`: there was none.
+    /// Duration of the last such stop in ms, or `None` if there was none.
     pub fence_last_ms: Option<u64>,
 }
 
-/// The kernel's watchdog, which resets the machine when no renewal is answered any more.
+/// The kernel watchdog, which resets the host when lease renewals are no longer acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct WatchdogView {
     /// `off`, `automatic` or `required`.
     pub mode: String,
     /// Path of the device.
     pub device: String,
-    /// Seconds after the last renewal at which the machine resets; `None`: the device is not open.
+    /// Seconds after the last renewal at which the host is reset, or `None` if the device is not
+    /// open.
     pub timeout_s: Option<i64>,
-    /// Time (own clock) at which it was fed last; `None`: the device is not open.
+    /// The time on the local clock at which the device was last fed, or `None` if it is not open.
     pub fed_at: Option<Millis>,
-    /// Reason for which it could not be opened, or cannot be; `None`: there was none.
+    /// The reason why the device could not or cannot be opened, if any.
     pub problem: Option<String>,
 }
 
 /// The machine of one running flow.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MachineView {
-    /// Id of the flow's chart.
+    /// ID of the flow's chart.
     pub flow: String,
-    /// Name of the state that it is in.
+    /// Name of the current state.
     pub state: String,
-    /// Time (own clock) of its last transition.
+    /// Time of the last transition, on the local clock.
     pub since: Millis,
-    /// The same by the wall clock, ISO 8601.
+    /// Wall-clock time of the last transition, in ISO 8601 format.
     pub since_wall: String,
-    /// The running operation, or the events that would move it.
+    /// The running operation, or the events that would cause a transition.
     pub waiting_for: String,
-    /// Time (own clock) at which its delay ends; `None`: no delay runs.
+    /// The time on the local clock at which the current delay expires, or `None` if no delay is
+    /// running.
     pub until: Option<Millis>,
-    /// The data that the flow keeps, as JSON.
+    /// The flow's data, as JSON.
     pub knowledge: serde_json::Value,
-    /// The last transitions, oldest first; at most 50.
+    /// Up to 50 most recent transitions, oldest first.
     pub transitions: Vec<TransitionView>,
 }
 
 /// One transition of a machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TransitionView {
-    /// Number of its record, counted from 1 by each run of the flow.
+    /// The record's sequence number, which starts at 1 in each run of the flow.
     pub seq: u64,
-    /// Time (own clock) of the transition.
+    /// Time of the transition, on the local clock.
     pub at: Millis,
-    /// The same by the wall clock, ISO 8601.
+    /// Wall-clock time of the transition, in ISO 8601 format.
     pub at_wall: String,
-    /// Name of the state before; empty for the first record.
+    /// Name of the source state; empty for the first record.
     pub from: String,
-    /// Name of the state after.
+    /// Name of the target state.
     pub to: String,
-    /// The event, delay or report that caused it, in a few words.
+    /// A short description of the event, delay or report that caused the transition.
     pub cause: String,
-    /// The journal's record with its input, for `surus replay`.
+    /// The journal record with its input, for `surus replay`.
     #[serde(default)]
     pub record: Recorded,
 }

@@ -1,17 +1,21 @@
-//! The promises by which a leader goes on without an arbiter, for people: `GET /patroni` and the dump.
+//! The failsafe promises that let a leader continue without an arbiter, as shown in `GET /patroni`
+//! and the dump.
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Millis, RaftId};
 
-/// The promises of the members that could become leader, while no arbiter answers this one.
+/// The promises of the potential leaders while no arbiter responds to this leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promises {
-    /// Time (own clock) since which the lease rests on them; `None`: it does not, as one was missing from the start.
+    /// The time on the local clock since which the lease has depended on the promises. It is `None`
+    /// if a promise was missing from the start.
     pub since: Option<Millis>,
-    /// The members that have promised, each with the time (own clock) until which this leader counts on it.
+    /// The members that have promised, each with the time on the local clock until which this
+    /// leader relies on the promise.
     pub until: BTreeMap<RaftId, Millis>,
-    /// The members that have not answered the last renewals: without them the lease ends.
+    /// The members that have not responded to the latest renewals. Without their promises the lease
+    /// expires.
     pub missing: BTreeSet<RaftId>,
 }

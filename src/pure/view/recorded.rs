@@ -1,9 +1,9 @@
-//! A record of the journal, as REST and the dump show it.
+//! A journal record as shown by REST and the dump.
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// JSON that is kept as text, shared, because it is shown seldom and passed on often.
+/// JSON that is stored as shared text, because it is rarely displayed but often copied.
 #[derive(Clone, Debug, Default)]
 pub struct Recorded(Option<Arc<str>>);
 
