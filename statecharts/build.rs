@@ -1,9 +1,10 @@
-//! Charts → names and tables, at compile time.
+//! Generates names and tables from the charts at compile time.
 //!
-//! For every `statecharts/<id>.json` this writes `$OUT_DIR/<id>.rs`: the enums `State`,
-//! `EventName`, `Guard`, `Action`, `Activity` and `Delay`, the type `Names` and the table `CHART`;
-//! `src/pure/flow/<id>.rs` includes it. Names and data, never logic. A broken chart fails the build
-//! with a sentence. `$OUT_DIR/built_in.rs` holds the JSON texts for `surus chart`.
+//! For every `statecharts/<id>.json`, this script writes `$OUT_DIR/<id>.rs`, which the flow's
+//! module includes. The file contains the enums `State`, `EventName`, `Guard`, `Action`, `Activity`
+//! and `Delay`, the type `Names` and the table `CHART`. Only names and data are generated, never
+//! logic. An invalid chart fails the build with an error message. `$OUT_DIR/built_in.rs` contains
+//! the JSON texts for `surus chart`.
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -54,7 +55,7 @@ fn charts_in(home: &Path) -> Vec<PathBuf> {
     charts
 }
 
-/// The chart, or a sentence for each fault that names the file and the state.
+/// Parses and validates a chart. Each returned error message names the file and the state.
 fn checked(file: &Path, json: &str) -> Result<Chart, Vec<String>> {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let sentence = |fault: &dyn std::fmt::Display| format!("statecharts/{name}.json: {fault}");
@@ -94,7 +95,7 @@ fn code(chart: &Chart) -> String {
     code
 }
 
-/// One enum whose variants stand in the table's order.
+/// Generates one enum whose variants are in table order.
 fn names(code: &mut String, kind: &str, names: &[Text], docs: &[Text]) {
     let _ = write!(
         code,
@@ -108,7 +109,7 @@ fn names(code: &mut String, kind: &str, names: &[Text], docs: &[Text]) {
         let _ = writeln!(code, "#[doc = {doc:?}]\n#[serde(rename = {name:?})]\n{variant},");
         let _ = write!(all, "({kind}::{variant}, {name:?}), ");
     }
-    // An enum without variants has no number.
+    // An enum without variants cannot be cast to an integer.
     let index = if names.is_empty() { "" } else { "fn index(self) -> usize {\nself as usize\n}\n" };
     let _ = write!(
         code,
