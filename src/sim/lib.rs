@@ -1,25 +1,28 @@
-//! The simulated world: whole clusters in one loop, from one seed, checked after every event.
+//! The simulator: runs complete clusters in one event loop from one seed and checks them after
+//! every event.
 //!
-//! It runs the very same values as production: [`crate::pure::consensus::Consensus`], the machines
-//! of [`crate::pure::flow`], and [`crate::pure::node::situation::Situation`]. Made up is only what
-//! they touch: clocks that drift, a network that loses and delays, disks that forget what was not flushed,
-//! a PostgreSQL that is a struct, a guard, clients that remember every acknowledged commit.
+//! It runs the same code as production: [`crate::pure::consensus::Consensus`], the machines of
+//! [`crate::pure::flow`] and [`crate::pure::node::situation::Situation`]. Only their environment is
+//! simulated: clocks that drift, a network that drops and delays messages, disks that lose
+//! unflushed data, a model of PostgreSQL, a guard, and clients that record every acknowledged
+//! commit.
 //!
-//! The world is made of parts; no file here names one that names it. From below:
+//! The modules are layered, and no two of them import each other. From the bottom up:
 //!
 //! ```text
 //! plan · fault · event            what a seed means; what can happen
-//! context                         time, randomness and queue, which every part is given
-//! disk · postgres · slots · watchdog · guard · network · remote_site · consumer · client · check     parts
-//! basis → daemon → host → world   parts of a host, of the world
-//! flows · consensus · observer    what a daemon does: the drivers of the same values as in production
-//! postmaster · replication · commits · logical_slots · upkeep      what servers and clients do
-//! operations/ · inject/           what flows order; what faults and people do
-//! dispatch                        each event to its function, then every check
-//! run · scenario · corpus · cli · what_if   whole runs
+//! context                         time, randomness and event queue, passed to every component
+//! disk · postgres · slots · watchdog · guard · network · remote_site · consumer · client · check     components
+//! basis → daemon → host → world   state of a host and of the whole simulation
+//! flows · consensus · observer    the daemon: drivers of the same code as in production
+//! postmaster · replication · commits · logical_slots · upkeep      behavior of servers and clients
+//! operations/ · inject/           operations that flows request; faults and operator actions
+//! dispatch                        routes each event to its handler, then runs the checks
+//! run · scenario · corpus · cli · what_if   complete runs
 //! ```
 //!
-//! Absent on purpose: threads, real time, real randomness. The same seed gives the same run.
+//! The simulator uses no threads, real time or real randomness, so the same seed always produces
+//! the same run.
 pub mod check;
 pub mod cli;
 pub mod driver;

@@ -1,4 +1,5 @@
-//! The plan of a run: the cluster's size and settings, the quality of its links, and the faults to come.
+//! The plan of a run: the cluster's size and settings, the quality of its links, and the scheduled
+//! faults.
 pub mod config_changes;
 pub(crate) mod correlated;
 pub(crate) mod mutate;
@@ -16,118 +17,121 @@ use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::flow::any::Creation;
 use surus_pure::flow::bootstrap::Limits;
 
-/// The faults of which a drawn plan is made, and the number of nodes.
+/// Constraints on a generated plan: its fault kinds and its number of nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
-    /// Members of the cluster; `None` leaves it to the seed.
+    /// The number of members, or `None` to derive it from the seed.
     pub nodes: Option<usize>,
-    /// Kinds as scenario files name them; empty for every kind.
+    /// Fault kinds by their names in scenario files; empty for all kinds.
     pub kinds: Vec<String>,
-    /// A few faults within seconds, instead of some over a minute.
+    /// Whether to generate a few faults within seconds instead of spreading them over a minute.
     pub clustered: bool,
-    /// Stories of which every plan is a variation; empty: it is drawn.
+    /// Scenarios from which every plan is derived. If empty, plans are generated from scratch.
     pub stories: Vec<Plan>,
 }
 
-/// The data directories that Surus finds when it first starts.
+/// The data directories that Surus finds at its first start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Adopts {
-    /// None.
+    /// No data.
     #[default]
     Nothing,
-    /// A primary that was stopped, on n0.
+    /// A stopped primary on n0.
     Stopped,
-    /// A primary that runs, on n0; clients write.
+    /// A running primary on n0, to which clients write.
     Running,
-    /// The same, and its standby on n1, running too.
+    /// A running primary on n0 and its running standby on n1.
     RunningWithStandby,
 }
 
-/// Everything that a seed decides before a run begins.
+/// Everything that a seed determines before a run starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
     /// The seed of all further randomness.
     pub seed: u64,
-    /// Members of the cluster, from 1.
+    /// The number of members, at least 1.
     pub nodes: usize,
-    /// The lease's time in ms, as `config` has it ([`Plan::read_config`]).
+    /// The lease duration in ms, taken from `config` ([`Plan::read_config`]).
     #[serde(skip)]
     pub ttl_ms: Millis,
-    /// The time between two HA cycles in ms, as `config` has it.
+    /// The interval between HA loop iterations in ms, taken from `config`.
     #[serde(skip)]
     pub loop_wait_ms: Millis,
-    /// The dynamic configuration that the founder writes, `bootstrap.dcs`.
+    /// The initial dynamic configuration, `bootstrap.dcs`.
     pub config: Value,
-    /// The bootstrap methods, in the order of trying.
+    /// The bootstrap methods, in the order in which they are tried.
     pub methods: Vec<String>,
-    /// A script runs when the cluster has been created.
+    /// Whether a script runs after the cluster is created.
     pub has_script: bool,
-    /// Commits wait for a synchronous standby, as `config` has it.
+    /// Whether commits wait for a synchronous standby, taken from `config`.
     #[serde(skip)]
     pub synchronous: bool,
-    /// The cluster follows another site until all faults have ended, and takes over then.
+    /// Whether the cluster follows another site. It takes over once all faults have ended.
     #[serde(skip)]
     pub standby: bool,
-    /// `use_pg_rewind`.
+    /// The value of `use_pg_rewind`.
     pub use_pg_rewind: bool,
-    /// A script is asked before every promotion; it refuses as often as operations fail.
+    /// Whether a script runs before every promotion. It fails at the same rate as operations.
     pub pre_promote: bool,
-    /// Another replica method is tried before `pg_basebackup`.
+    /// Whether another replica method is tried before `pg_basebackup`.
     pub has_tool: bool,
-    /// Every host has a watchdog device, which is used where the ttl leaves time for it.
+    /// Whether every host has a watchdog device. The device is used if `ttl` is long enough.
     pub watchdog: bool,
-    /// The permanent logical slots have consumers; without them no server has such slots.
+    /// Whether the permanent logical slots have consumers. Otherwise no server has such slots.
     pub has_consumer: bool,
-    /// State and data are on one disk: where that is stuck, commits wait, and the node says so as the daemon does.
+    /// Whether the state and data directories share one disk. If that disk is stuck, commits wait
+    /// and the node reports it, as the daemon does.
     pub one_disk: bool,
-    /// A host that loses power sends no FIN or RST, so its peers keep their connections open.
+    /// Whether a host that loses power sends no FIN or RST, so that its peers keep their
+    /// connections open.
     pub silent_power_cuts: bool,
-    /// Nodes without PostgreSQL, which only vote: the last ones.
+    /// The number of witnesses, which vote but have no PostgreSQL. They are the last nodes.
     pub witnesses: usize,
-    /// Members that vote in Raft, at most.
+    /// The maximum number of Raft voters.
     pub voters_max: usize,
-    /// The data directories that Surus finds when it first starts.
+    /// The data directories that Surus finds at its first start.
     pub adopts: Adopts,
-    /// The longest poll of PostgreSQL, in ms; it shows the state at its beginning.
+    /// The maximum duration of a PostgreSQL poll in ms. A poll reports the state as of its start.
     pub look_ms_max: Millis,
-    /// The longest time between a reload and the moment when commits wait, in ms.
+    /// The maximum time in ms from a reload until commits wait for standbys.
     pub reload_ms_max: Millis,
-    /// The longest operation, in ms, unless it has a time of its own.
+    /// The maximum duration in ms of an operation that has no specific duration.
     #[serde(alias = "deed_ms_max")]
     pub operation_ms_max: Millis,
-    /// The longest flush of the primary's WAL, in ms.
+    /// The maximum duration of a WAL flush on the primary, in ms.
     pub wal_flush_ms_max: Millis,
     /// The drift of each node's clock, in parts per million.
     pub ppm: Vec<i64>,
     /// The quality of the links between hosts.
     #[serde(alias = "weather")]
     pub link_profile: LinkProfile,
-    /// Operations in a thousand that fail by chance.
+    /// The number of operations per thousand that fail randomly.
     #[serde(alias = "deeds_fail")]
     pub operations_fail: u64,
-    /// The longest write of the Raft log, in ms.
+    /// The maximum duration of a Raft log write, in ms.
     pub flush_ms_max: Millis,
-    /// The longest start of PostgreSQL, in ms.
+    /// The maximum startup time of PostgreSQL, in ms.
     pub start_ms_max: Millis,
-    /// The longest copy of a data directory, in ms.
+    /// The maximum duration of a base backup, in ms.
     pub copy_ms_max: Millis,
-    /// The longest time between two messages of a replication stream, in ms.
+    /// The maximum interval between two messages of a replication stream, in ms.
     pub stream_ms_max: Millis,
-    /// The longest time between two writes of the clients, in ms.
+    /// The maximum interval between two client writes, in ms.
     pub write_ms_max: Millis,
-    /// The nodes' names; those that are missing are n0, n1, …
+    /// The node names. Missing names default to n0, n1, …
     #[serde(skip)]
     pub names: Vec<String>,
-    /// The faults, and the real time at which each begins, in ms; a scenario's story has them.
+    /// The faults, each with its start in ms of real time. A scenario file lists them under
+    /// `story`.
     #[serde(skip)]
     pub faults: Vec<(Millis, Fault)>,
     /// The real time at which all faults end, in ms.
     pub heal_at: Millis,
 }
 
-/// The longest operation where nothing is slow, in ms.
+/// The maximum duration of an operation when nothing is slow, in ms.
 pub const OPERATION_MS_MAX: Millis = 25;
 
 impl Default for Plan {
@@ -137,7 +141,7 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// A quiet cluster: nothing goes wrong by itself.
+    /// Returns the plan of a cluster without faults.
     pub fn quiet(seed: u64, nodes: usize) -> Plan {
         Plan {
             seed,
@@ -177,23 +181,23 @@ impl Plan {
         }
     }
 
-    /// The name of a node.
+    /// Returns the name of a node.
     pub fn name_of(&self, node: usize) -> String {
         self.names.get(node).cloned().unwrap_or_else(|| format!("n{node}"))
     }
 
-    /// True of a node without PostgreSQL.
+    /// Returns true for a node without PostgreSQL.
     pub fn is_witness(&self, node: usize) -> bool {
         node + self.witnesses >= self.nodes
     }
 
-    /// The part of every node's file that is about the cluster's creation.
+    /// Returns the bootstrap settings of every node's configuration file.
     pub fn creation(&self) -> Creation {
         let (dcs, methods) = (self.config.clone(), self.methods.clone());
         Creation { dcs, methods, has_script: self.has_script, limits: Limits::default() }
     }
 
-    /// Takes over what the dynamic configuration says about the cluster.
+    /// Updates the fields that are derived from the dynamic configuration.
     pub fn read_config(&mut self) {
         let dynamic = Dynamic::from_value(Some(&self.config));
         (self.ttl_ms, self.loop_wait_ms) = (dynamic.ttl_ms, dynamic.loop_wait_ms);
@@ -201,8 +205,8 @@ impl Plan {
         self.standby = dynamic.standby_cluster.is_some();
     }
 
-    /// Lets operations take their time in two of five seeds, so that something else can happen
-    /// meanwhile; with randomness of its own.
+    /// Slows operations down for two seeds in five, so that other events can happen while they run.
+    /// It uses a separate random generator.
     pub fn slow_operations_down(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x510D_EED5);
         self.operation_ms_max =
@@ -210,7 +214,7 @@ impl Plan {
     }
 }
 
-/// The dynamic configuration, as far as it differs from cluster to cluster.
+/// Returns a dynamic configuration with the settings that vary between clusters.
 pub fn config(ttl_s: u64, lag_max: u64, synchronous: bool) -> Value {
     json!({
         "ttl": ttl_s,
@@ -223,7 +227,7 @@ pub fn config(ttl_s: u64, lag_max: u64, synchronous: bool) -> Value {
     })
 }
 
-/// `standby_cluster` as the operator writes it.
+/// Returns the `standby_cluster` section as the operator writes it.
 pub fn standby_section() -> Value {
     json!({"host": "elsewhere", "port": 5432})
 }

@@ -1,4 +1,4 @@
-//! PostgreSQL as a struct: a data directory with its WAL, and perhaps a postmaster.
+//! A model of PostgreSQL: a data directory with its WAL, and an optional postmaster.
 pub mod commits;
 pub mod data_directory;
 pub(crate) mod foreign_data;
@@ -15,89 +15,94 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
 use wal::Record;
 
-/// One standby as its primary knows it.
+/// A standby as its primary sees it.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// Records that the standby has flushed.
+    /// The number of records that the standby has flushed.
     pub flushed: usize,
-    /// The real time of its last message, in ms.
+    /// The real time of the standby's last message, in ms.
     pub seen_at: Millis,
 }
 
-/// The circumstances under which a person promoted a server past Surus.
+/// The circumstances in which an operator promoted a server without Surus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ByHand {
-    /// Index of the entry that began the pause.
+    /// The index of the entry that started the pause.
     pub pause: u64,
-    /// Number of the last grant.
+    /// The epoch of the last grant.
     pub epoch: u64,
-    /// The identity in Raft that its node had.
+    /// The node's Raft ID at that time.
     pub node: u64,
 }
 
 /// A running postmaster.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// The number of this start, from 1.
+    /// The number of this start, counted from 1.
     pub generation: u64,
-    /// It runs as a standby, or recovers.
+    /// Whether the server is a standby or is otherwise in recovery.
     pub in_recovery: bool,
-    /// It accepts connections.
+    /// Whether the server accepts connections.
     pub accepts: bool,
-    /// A shutdown is under way: no new commit.
+    /// Whether a shutdown is in progress, so that no new commit is accepted.
     pub stopping: bool,
-    /// The real time until which a fault holds the shutdown up, in ms; 0: none does.
+    /// The real time in ms until which a fault delays the shutdown, or 0 if there is no such fault.
     pub hangs_until: Millis,
-    /// The node from which it streams; `None` without `primary_conninfo`.
+    /// The node from which the server streams, or `None` without `primary_conninfo`.
     pub upstream: Option<usize>,
-    /// The real time of the last message from upstream, in ms; `None` before the first.
+    /// The real time in ms of the last message from upstream, or `None` before the first.
     pub streamed_at: Option<Millis>,
-    /// The real time of its last report to upstream, in ms; 0 before the first.
+    /// The real time in ms of the last status report to upstream, or 0 before the first.
     pub reported_at: Millis,
-    /// The standbys that have reported, by their nodes.
+    /// The standbys that have reported, by node.
     pub senders: BTreeMap<usize, Sender>,
-    /// Commits that wait for their flush or for a synchronous standby: index of the record, transaction.
+    /// The commits that wait for their flush or a synchronous standby, as (record index,
+    /// transaction).
     pub waiting: VecDeque<(usize, u64)>,
-    /// Records that a standby has replayed.
+    /// The number of records that a standby has replayed.
     pub replayed: usize,
-    /// The lowest timeline that a promotion may begin; 0 for the next one.
+    /// The lowest timeline that a promotion may create, or 0 for the next timeline.
     pub next_timeline: u32,
-    /// It was ordered to leave recovery: it may accept writes at any moment.
+    /// Whether promotion was requested, so that the server may accept writes at any moment.
     pub is_promoted: bool,
-    /// Records of a primary that are on its own disk; of a standby's, all are.
+    /// The number of records that a primary has flushed to disk. A standby has always flushed all
+    /// records.
     pub flushed: usize,
-    /// A flush of the WAL is scheduled.
+    /// Whether a WAL flush is scheduled.
     pub flush_is_due: bool,
-    /// Commits wait for synchronous standbys: the checkpointer has read that some are named.
+    /// Whether commits wait for synchronous standbys, because the checkpointer has read a nonempty
+    /// setting.
     pub waits: bool,
-    /// It has acknowledged a commit since it was promoted, or was a primary from its start.
+    /// Whether the server started as a primary or has acknowledged a commit since its promotion.
     pub has_acknowledged: bool,
-    /// Surus did not start it.
+    /// Whether the server was started without Surus.
     pub unmanaged: bool,
-    /// A person promoted it in a pause; `None`: none did, or Surus leads with it since.
+    /// Set if an operator promoted the server during a pause, until Surus makes it the leader.
     pub by_hand: Option<ByHand>,
 }
 
-/// A data directory, and the server that runs on it.
+/// A data directory and the server that runs in it.
 #[derive(Clone, Debug)]
 pub struct Postgres {
     /// The content of the data directory.
     pub data: Data,
-    /// The postmaster; `None` when no process is left.
+    /// The postmaster, or `None` if no process is left.
     pub server: Option<Server>,
-    /// Our own copy, on which no server was ever found to run: it may be removed.
+    /// Whether the data is a copy made by this node on which no server has been seen running. It
+    /// may be removed.
     pub unproven: bool,
-    /// A server ran on the copy, and its build is not over: only the build may remove it.
+    /// Whether a server has run on the copy but its build is not finished. Only the build may
+    /// remove it.
     pub on_trial: bool,
-    /// A server has begun to read the data since `ExamineCopy` asked last.
+    /// Whether a server has started reading the data since the last `ExamineCopy`.
     pub has_read: bool,
-    /// The files are gone beneath the server, which does not know.
+    /// Whether the files were removed without the running server noticing.
     pub removed: bool,
-    /// A person has put the data here since the last inspection.
+    /// Whether an operator has put the data here since the last inspection.
     pub is_put_back: bool,
-    /// Clusters that were moved aside, for a person.
+    /// The clusters that were moved aside for the operator.
     pub aside: Vec<Cluster>,
-    /// Starts so far.
+    /// The number of starts so far.
     pub generation: u64,
 }
 
@@ -108,7 +113,7 @@ impl Default for Postgres {
 }
 
 impl Postgres {
-    /// An empty data directory without a server.
+    /// Creates an empty data directory without a server.
     pub fn new() -> Postgres {
         Postgres {
             data: Data::Empty,
@@ -123,7 +128,7 @@ impl Postgres {
         }
     }
 
-    /// The cluster in the data directory; `None` when there is no whole one.
+    /// Returns the cluster in the data directory, or `None` if there is no complete cluster.
     pub fn cluster(&self) -> Option<&Cluster> {
         match &self.data {
             Data::Present(cluster) => Some(cluster),
@@ -131,7 +136,7 @@ impl Postgres {
         }
     }
 
-    /// The cluster in the data directory, to be changed.
+    /// Returns the cluster in the data directory for modification.
     pub fn cluster_mut(&mut self) -> Option<&mut Cluster> {
         match &mut self.data {
             Data::Present(cluster) => Some(cluster),
@@ -139,7 +144,7 @@ impl Postgres {
         }
     }
 
-    /// The data directory as `InspectNode` reports it.
+    /// Returns the data directory as `InspectNode` reports it.
     pub fn data_directory(&self) -> DataDirectory {
         match &self.data {
             _ if self.removed => DataDirectory::Empty,
@@ -157,55 +162,56 @@ impl Postgres {
         }
     }
 
-    /// True for a copy whose build is not over.
+    /// Returns true for a copy whose build is not finished.
     pub fn is_its_builds(&self) -> bool {
         self.unproven || self.on_trial
     }
 
-    /// True while any process of the server is left.
+    /// Returns true while any server process exists.
     pub fn runs(&self) -> bool {
         self.server.is_some()
     }
 
-    /// True when it was started as a primary, whether it answers yet or not.
+    /// Returns true if the server runs as a primary, even if it does not accept connections yet.
     pub fn runs_as_primary(&self) -> bool {
         self.server.as_ref().is_some_and(|server| !server.in_recovery)
     }
 
-    /// True for a primary that a person has made in a pause: no promise covers its commits.
+    /// Returns true for a primary that an operator promoted during a pause. No promise covers its
+    /// commits.
     pub fn is_made_by_hand(&self) -> bool {
         self.server.as_ref().is_some_and(|server| server.by_hand.is_some())
     }
 
-    /// True when it can commit, until the last process is gone.
+    /// Returns true if the server can commit, which lasts until its last process exits.
     pub fn is_writable(&self) -> bool {
         self.server.as_ref().is_some_and(|s| s.accepts && !s.in_recovery)
     }
 
-    /// True when it answers queries.
+    /// Returns true if the server responds to queries.
     pub fn answers(&self) -> bool {
         self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping)
     }
 
-    /// True when clients can write.
+    /// Returns true if clients can write.
     pub fn takes_writes(&self) -> bool {
         self.is_writable() && self.answers()
     }
 
-    /// True when this postmaster runs, and not a later one.
+    /// Returns true if the running postmaster is this generation and not a later one.
     pub fn is_generation(&self, generation: u64) -> bool {
         self.server.as_ref().is_some_and(|s| s.generation == generation)
     }
 
-    /// Records of the WAL that would survive a power cut now.
+    /// Returns the number of WAL records that would survive a power loss now.
     pub fn flushed(&self) -> usize {
         let length = self.cluster().map_or(0, |cluster| cluster.wal.len());
         let primary = self.server.as_ref().filter(|server| !server.in_recovery);
         primary.map_or(length, |server| server.flushed.min(length))
     }
 
-    /// Starts a postmaster that does not accept connections yet; its generation, or `None` when there
-    /// is no whole cluster.
+    /// Starts a postmaster that does not accept connections yet. Returns its generation, or `None`
+    /// if there is no complete cluster.
     pub fn start(&mut self, standby: bool, upstream: Option<usize>) -> Option<u64> {
         self.generation += 1;
         let generation = self.generation;
@@ -238,7 +244,7 @@ impl Postgres {
         Some(generation)
     }
 
-    /// Starts a server without Surus: it accepts connections at once.
+    /// Starts a server without Surus. It accepts connections immediately.
     pub fn start_unmanaged(&mut self, upstream: Option<usize>) {
         self.start(upstream.is_some(), upstream);
         if let Some(server) = &mut self.server {
@@ -246,7 +252,7 @@ impl Postgres {
         }
     }
 
-    /// Flushes all WAL, as a checkpoint, a promotion and a clean end do.
+    /// Flushes all WAL, as a checkpoint, a promotion or a clean shutdown does.
     pub fn flush_all(&mut self) {
         let length = self.cluster().map_or(0, |cluster| cluster.wal.len());
         if let Some(server) = &mut self.server {
@@ -254,7 +260,8 @@ impl Postgres {
         }
     }
 
-    /// Receives WAL from upstream, which a standby flushes and replays at once; the records that it has now.
+    /// Receives WAL from upstream, and flushes and replays it immediately. Returns the new number
+    /// of records.
     pub fn receive(&mut self, records: Vec<Record>, now: Millis) -> usize {
         let Some(cluster) = self.cluster_mut() else { return 0 };
         cluster.wal.receive(records);
@@ -265,7 +272,8 @@ impl Postgres {
         replayed
     }
 
-    /// True when a standby reports to its upstream now: at once what is new, and after `every` ms the same again.
+    /// Returns true if a standby sends a status report to its upstream server now. New progress is
+    /// reported immediately, and an unchanged status is repeated after `every` ms.
     pub fn reports(&mut self, is_news: bool, now: Millis, every: Millis) -> bool {
         let Some(server) = &mut self.server else { return false };
         let is_due = is_news || now >= server.reported_at + every;
@@ -275,7 +283,7 @@ impl Postgres {
         is_due
     }
 
-    /// Loses what a primary had not flushed, as a power cut does.
+    /// Discards a primary's unflushed WAL, as a power loss does.
     pub fn forget_unflushed(&mut self) {
         let Some(flushed) = self.server.as_ref().filter(|s| !s.in_recovery).map(|s| s.flushed)
         else {
@@ -286,7 +294,8 @@ impl Postgres {
         }
     }
 
-    /// Ends every process of the server; files that were removed beneath it are gone now.
+    /// Terminates all server processes. Files that were removed while the server was running
+    /// disappear now.
     pub fn end(&mut self, clean: bool) {
         self.server = None;
         if std::mem::take(&mut self.removed) {

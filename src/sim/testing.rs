@@ -1,14 +1,15 @@
-//! Quiet clusters for unit tests: three nodes that have run for a while, and the one that leads.
+//! Fault-free clusters for unit tests. Each function returns three nodes that have run for a while,
+//! and the index of the leader.
 use super::engine::world::World;
 use super::plan::{Plan, standby_section};
 use surus_pure::cluster::Millis;
 
-/// A primary cluster.
+/// Returns a primary cluster.
 pub fn quiet_cluster() -> (World, usize) {
     run(Plan::quiet(1, 3), 30_000)
 }
 
-/// A cluster that follows the other site.
+/// Returns a standby cluster that follows the other site.
 pub fn quiet_standby_cluster() -> (World, usize) {
     let mut plan = Plan::quiet(1, 3);
     plan.config["standby_cluster"] = standby_section();
@@ -16,7 +17,7 @@ pub fn quiet_standby_cluster() -> (World, usize) {
     run(plan, 20_000)
 }
 
-/// One server and two witnesses, in strict synchronous mode.
+/// Returns one server and two witnesses in strict synchronous mode.
 pub fn quiet_strict_server() -> (World, usize) {
     let mut plan = Plan { witnesses: 2, ..Plan::quiet(1, 3) };
     plan.config["synchronous_mode"] = true.into();

@@ -1,5 +1,5 @@
-//! Disturbances that last: faults that are still at work, and orders that are not carried out yet. Those of a moment
-//! are noted where they happen.
+//! Detects ongoing disturbances: faults that are still in effect and operator requests that are not
+//! finished. Momentary disturbances are recorded where they occur.
 use crate::engine::world::World;
 use crate::model::disk::JournalFate;
 use crate::model::host::Host;
@@ -9,17 +9,18 @@ use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::Tags;
 use surus_pure::node::situation::OperatorRequests;
 
-/// The longest time between two messages of a stream, in ms, with which a standby streams at every poll.
+/// The longest interval between two stream messages, in ms, at which every poll still sees a
+/// standby as streaming.
 const STREAM_MS_MAX: Millis = 900;
 
-/// Notes whether the cluster is disturbed now, and since when it is well.
+/// Records whether the cluster is currently disturbed and since when it has been healthy.
 pub fn watch(world: &mut World) {
     let now = world.ctx.now;
     if is_disturbed(world) {
         world.checks.calm.disturbed_at = now;
     }
     let plan = &world.ctx.plan;
-    // Replicas restart by themselves for copies of logical slots.
+    // Replicas restart automatically to load copies of logical slots.
     let is_judged = plan.stream_ms_max <= STREAM_MS_MAX && !plan.has_consumer;
     let is_well = world.ctx.healed && is_judged && world.is_well();
     let catches_up = catches_up(world, is_well);
@@ -27,8 +28,9 @@ pub fn watch(world: &mut World) {
     world.checks.calm.well_since = is_well.then_some(since);
 }
 
-/// True while a replica streams, and still lacks WAL that the leader had when all began to be well: only with that it
-/// can become synchronous, and lead. What clients write later does not count.
+/// Returns true while a streaming replica still lacks WAL that the leader had when the cluster
+/// became healthy. The replica needs that WAL to become synchronous and to lead. Later client
+/// writes are ignored.
 fn catches_up(world: &mut World, is_well: bool) -> bool {
     let members = world.hosts.iter().filter(|host| !host.member.witness);
     let clusters = members.filter_map(|host| host.postgres.cluster());
@@ -47,27 +49,28 @@ fn is_disturbed(world: &World) -> bool {
         || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
     let is_ordered = world.checks.state.as_ref().is_none_or(has_orders);
-    // What becomes of a standby cluster is decided elsewhere, too.
+    // A standby cluster also depends on events at the other site.
     is_hit || is_lossy || is_ordered || ctx.plan.standby || !network.streams(ctx.now)
 }
 
-/// The lease is that of a state directory which is lost. Its PostgreSQL may go on until the lease has run out.
+/// Returns true if the lease belongs to a node whose state directory was lost. Its PostgreSQL may
+/// keep running until the lease expires.
 fn holder_is_gone(world: &World) -> bool {
     let lease = world.checks.state.as_ref().and_then(|state| state.lease.as_ref());
     lease.is_some_and(|lease| world.hosts.iter().all(|host| host.raft_id != lease.holder))
 }
 
-/// An operator's order for the cluster waits, or is being carried out.
+/// Returns true if a cluster-wide operator request is pending or in progress.
 fn has_orders(cluster: &ClusterState) -> bool {
     let changes = cluster.failover.is_some() || !cluster.removing.is_empty();
     changes || cluster.is_paused() || cluster.standby.is_some()
 }
 
-/// Something is wrong with this host, will go wrong there, or is still to be done there for the operator.
+/// Returns true if this host has a current or pending fault, or an unfinished operator request.
 fn is_in_trouble(host: &Host, now: Millis) -> bool {
     let Some(daemon) = &host.daemon else { return true };
     let mut works = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
-    // A shutdown that hangs goes on after all faults have ended.
+    // A hanging shutdown continues after fault injection has ended.
     let server = host.postgres.server.as_ref();
     let hangs = works.any(|work| now < work.hangs_until)
         || server.is_some_and(|server| now < server.hangs_until);
@@ -86,7 +89,7 @@ mod tests {
     use crate::postgres::wal::Wal;
     use crate::testing::quiet_cluster;
 
-    /// Gives the leader and its replicas so many records each.
+    /// Sets the number of WAL records on the leader and on each replica.
     fn write(world: &mut World, leader: usize, (leads, follows): (usize, usize)) {
         for host in &mut world.hosts {
             let count = if host.at == leader { leads } else { follows };
@@ -96,7 +99,7 @@ mod tests {
         }
     }
 
-    /// What is overlooked here is told as a change without a cause.
+    /// A disturbance that is missed here would be reported as a change without a cause.
     #[test]
     fn a_fault_or_an_order_disturbs_until_it_is_over() {
         let (mut world, at) = quiet_cluster();
@@ -124,7 +127,7 @@ mod tests {
         }));
     }
 
-    /// Until the faults have ended there is always something to come.
+    /// Until fault injection ends, another fault can always follow.
     #[test]
     fn a_cluster_is_well_from_the_end_of_the_faults_on() {
         let (mut world, leader) = quiet_cluster();
@@ -138,7 +141,8 @@ mod tests {
         assert_eq!(since(true, 100), Some(30_500));
     }
 
-    /// A leader that had been cut off for half a minute was followed again, and 20 s later the log named its standby.
+    /// After a leader was partitioned for half a minute, its standby can need 20 s of streaming
+    /// before the Raft log lists it as synchronous.
     #[test]
     fn a_cluster_does_not_settle_before_its_replicas_have_caught_up() {
         let (mut world, leader) = quiet_cluster();

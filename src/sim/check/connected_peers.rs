@@ -1,8 +1,9 @@
-//! The daemons that work together with one of them at this moment.
+//! Determines which daemons can currently communicate with a given daemon.
 use crate::engine::world::World;
 use crate::model::host::Host;
 
-/// Those that answer this one, itself included; none while it stands still.
+/// Returns the hosts whose daemons respond to `host`, including `host` itself. The result is empty
+/// while `host` is not running.
 pub fn of<'a>(world: &'a World, host: &'a Host) -> Vec<&'a Host> {
     let network = &world.network;
     let runs = |host: &Host| host.daemon.is_some() && !host.frozen && !network.is_asleep(host.at);
@@ -13,7 +14,8 @@ pub fn of<'a>(world: &'a World, host: &'a Host) -> Vec<&'a Host> {
     world.hosts.iter().filter(|other| runs(host) && runs(other) && is_near(other)).collect()
 }
 
-/// True when these can write an entry into the log: they are a majority of the voters, and their disks work.
+/// Returns true if these hosts can commit a Raft log entry, because a majority of the voters are
+/// among them and have working disks.
 pub fn can_decide(company: &[&Host], voters: &[u64]) -> bool {
     let writes =
         |voter: &&u64| company.iter().any(|host| host.raft_id == **voter && !host.disk.stuck);

@@ -1,7 +1,7 @@
-//! The seven promises of `safety.md`, checked after every event: one file each.
+//! Checks the promises P1 to P7 after every event. Each check has its own module.
 //!
-//! A check reads the world and answers with one sentence about what is wrong, or with nothing. What
-//! checks remember from event to event is a part of the world like any other.
+//! A check reads the simulation and returns a description of the violation, or `None`. The state
+//! that checks keep between events is part of the simulation like any other state.
 pub mod active_faults;
 pub mod connected_peers;
 pub mod liveness;
@@ -22,13 +22,13 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::lease::Promise;
 
-/// A promise that was broken, and how.
+/// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// `P1` to `P7`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`, `I-WD`), a rule of the specification
-    /// (`HA-4`), an expectation of a scenario, or an assertion.
+    /// The violated rule: `P1` to `P7`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// `I-WD`), a rule of the specification (`HA-4`), a scenario expectation or an assertion.
     pub promise: &'static str,
-    /// One sentence for people.
+    /// A human-readable description.
     pub what: String,
 }
 
@@ -38,93 +38,98 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The memory of the checks, from event to event.
+/// The state that the checks keep between events.
 #[derive(Debug, Default)]
 pub struct Checks {
-    /// The Raft group that was founded; `None` before.
+    /// The Raft cluster ID, or `None` before the Raft cluster is formed.
     pub cluster_id: Option<String>,
-    /// The system identifier that was agreed on; `None` before the cluster exists.
+    /// The agreed system identifier, or `None` before the PostgreSQL cluster exists.
     pub identity: Option<u64>,
     /// The index of the newest entry that any node has applied.
     pub applied: u64,
-    /// The cluster's state at that entry; `None`: the first is still to be seen.
+    /// The cluster state at that entry, or `None` before the first entry is observed.
     pub state: Option<ClusterState>,
-    /// The nodes whose state at that entry was compared.
+    /// The nodes whose state at that entry has been compared.
     pub compared: BTreeSet<usize>,
-    /// The lease's epoch at that entry.
+    /// The latest lease epoch at that entry.
     pub epoch: u64,
-    /// The epoch of the lease that was in force at that entry.
+    /// The epoch of the lease that was held at that entry, if any.
     pub lease: Option<u64>,
-    /// The candidate of every vote, by the voter's Raft id and the term.
+    /// The candidate of every vote, by the voter's Raft ID and the term.
     pub votes: BTreeMap<(u64, u64), u64>,
-    /// Nodes that the operator wanted rebuilt.
+    /// Nodes for which the operator requested a reinitialization.
     pub reinitialized: BTreeSet<usize>,
-    /// Epochs in which the log names a synchronous set: their commits may never be lost.
+    /// Epochs for which the Raft log records a synchronous set. Their commits must never be lost.
     pub synchronous_epochs: BTreeSet<u64>,
-    /// The synchronous set that the log names now: names and copies.
+    /// The synchronous set currently in the Raft log, as names and copy IDs.
     pub synchronous: Vec<(String, Option<u64>)>,
-    /// The steps of charts that flows have walked.
+    /// The chart transitions that flows have taken.
     pub edges: BTreeSet<StepWalked>,
-    /// The same with the faults and the settings under which they did.
+    /// The transitions taken, combined with the faults and settings that applied at the time.
     pub met: BTreeSet<Met>,
-    /// Failovers to a name that were ordered while no lease was in force: the epoch before, the name.
+    /// Failovers to a named member that were requested while no lease was held, as (previous epoch,
+    /// name).
     pub failovers: BTreeSet<(u64, String)>,
-    /// WAL in bytes that the leader of the last grant may lack, by the configuration in force at that entry.
+    /// The bytes of WAL that the most recently chosen leader may lack, according to the
+    /// configuration at its grant.
     pub lag_max: u64,
-    /// Commits that asynchronous failovers have cost.
+    /// Commits that were lost in asynchronous failovers.
     pub lost_commits: Vec<Commit>,
-    /// Promotions and starts of primaries.
+    /// Number of promotions and primary starts.
     pub promotions: u64,
-    /// The timelines that leaders have begun, each behind the system identifier.
+    /// The timelines that leaders have created, as (system identifier, timeline).
     pub timelines: BTreeSet<(u64, u32)>,
-    /// Copies of a data directory that were completed.
+    /// Number of completed copies of a data directory.
     pub copies: u64,
-    /// Disks that were lost with all data on them.
+    /// Number of disks that were lost with all their data.
     pub disks_lost: u64,
-    /// Mistakes of people that cost acknowledged commits.
+    /// Number of operator mistakes that lose acknowledged commits.
     pub mistakes: u64,
-    /// Primaries that a person has made, each with a node that could name it and does not, and since when, in ms.
+    /// Pairs of a manually promoted primary and a node that could report it but does not, each with
+    /// the time in ms since which that has been so.
     pub unnamed: BTreeMap<(usize, usize), Millis>,
-    /// The pause (its entry) and the last grant under which a node has come to rest, by the node's Raft id.
+    /// The pause (its log index) and the last grant under which each node became idle, by Raft ID.
     pub rested: BTreeMap<u64, (u64, u64)>,
-    /// The last promise to a leader without an arbiter, by the Raft id of its giver, and its end on that host's clock.
+    /// The last failsafe promise of each node and its expiry on that host's clock, by Raft ID.
     pub promises: BTreeMap<u64, (Promise, Millis)>,
-    /// The leader that was seen to wait for standbys in strict mode: its node, the number of its start, and the version
-    /// of the configuration. `None`: none was yet.
+    /// The last leader that was observed waiting for standbys in strict mode, as (node, start
+    /// number, configuration version), or `None` if there was none.
     pub strict: Option<(usize, u64, u64)>,
-    /// The real time at which everything that can be judged at any instant was, in ms.
+    /// The real time in ms at which the per-event checks last ran.
     pub judged_at: Millis,
-    /// The last disturbance, and since when all is well.
+    /// The time of the last disturbance and the time since which the cluster has been healthy.
     pub calm: Calm,
-    /// Records of WAL that the leader had when all began to be well; `None`: not all is.
+    /// The number of WAL records that the leader had when the cluster became healthy, or `None` if
+    /// it is not healthy.
     pub well_with: Option<usize>,
-    /// The newest entry at the last look, where the cluster had settled.
+    /// The newest entry at the previous check, if the cluster had settled by then.
     pub idle_at: Option<u64>,
-    /// The commit that waits first at a leader that could let it go, and since when, in ms of real time.
+    /// The oldest waiting commit on a leader that could release it, and the real time in ms since
+    /// which it has waited.
     pub first_waiting: Option<(u64, Millis)>,
-    /// The conditions that should not last, and since when they do, in ms of real time.
+    /// Conditions that must be transient, each with the real time in ms since which it has held.
     pub lasting: BTreeMap<&'static str, Millis>,
-    /// The first promise that was broken during the present event.
+    /// The first violation during the current event.
     found: Option<Violation>,
 }
 
 impl Checks {
-    /// How many commits asynchronous failovers have cost.
+    /// Returns the number of commits that were lost in asynchronous failovers.
     pub fn lost(&self) -> u64 {
         self.lost_commits.len() as u64
     }
 
-    /// Notes a broken promise; the first of an event counts.
+    /// Records a violation. Only the first violation of an event is kept.
     pub fn broken(&mut self, promise: &'static str, what: String) {
         self.found.get_or_insert(Violation { promise, what });
     }
 
-    /// Notes the finding of a check, if it has one.
+    /// Records the finding of a check, if there is one.
     pub fn note(&mut self, promise: &'static str, finding: Option<String>) {
         finding.into_iter().for_each(|what| self.broken(promise, what));
     }
 
-    /// The time in ms for which this has been so at every look; 0 where it is not.
+    /// Returns how long, in ms, the condition has held at every check, or 0 if it does not hold.
     pub fn lasted(&mut self, what: &'static str, is_so: bool, now: Millis) -> Millis {
         if !is_so {
             self.lasting.remove(what);
@@ -133,15 +138,15 @@ impl Checks {
         now - *self.lasting.entry(what).or_insert(now)
     }
 
-    /// Notes a step of a chart.
+    /// Records a chart transition.
     pub fn walked(&mut self, flow: &'static str, from: &str, to: &str) {
         self.edges.insert((flow, from.to_string(), to.to_string()));
     }
 
-    /// Ends an event.
+    /// Finishes an event.
     ///
     /// # Errors
-    /// The first promise that was broken during it.
+    /// Returns the first violation during the event.
     pub fn end_event(&mut self) -> Result<(), Violation> {
         self.found.take().map_or(Ok(()), Err)
     }

@@ -1,27 +1,28 @@
-//! The operator's orders that may skip the limits of promise P2.
+//! Tracks the operator requests that may override the limits of promise P2.
 //!
-//! They are matched among the entries that a node applies: only a failover to a name that was written down
-//! while no lease was in force may give the lease to a member that lags too much. An exchange never may: its
-//! candidate has received everything, or it is an ordinary decision. So is the limit itself, which may change
-//! in the entry before a grant or in the one behind it.
+//! The requests are found among the entries that a node applies. Only a failover to a named member,
+//! recorded while no lease was held, may grant the lease to a member that lags too much. A
+//! switchover never may: either its candidate has received all WAL, or the ordinary selection
+//! applies. The lag limit is also tracked entry by entry, because it may change just before or
+//! after a grant.
 use crate::engine::world::World;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::event::ConsensusEvent;
 use surus_pure::consensus::io::Output;
 
-/// The grant that a node applied last, whether its lease is in force, and the WAL in bytes that the next
-/// leader may lack.
+/// The epoch of the last grant that a node applied, whether that lease is still held, and the bytes
+/// of WAL that the next leader may lack.
 pub type Led = (u64, bool, u64);
 
-/// The state of the lease before some entries are applied.
+/// Returns the lease state before a batch of entries is applied.
 pub fn led(core: &Consensus) -> Led {
     let cluster = core.cluster();
     (cluster.epoch, cluster.lease.is_some(), core.dynamic().maximum_lag_on_failover)
 }
 
-/// Notes the orders among the entries that a node has just applied, after it stood at `led`, and the limit
-/// under which a lease was granted.
+/// Records the operator requests among the entries that a node has just applied, and the lag limit
+/// at each grant. The caller passes the lease state from before those entries.
 pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
     let applied = outputs.iter().filter_map(|output| match output {
         Output::Event(ConsensusEvent::Applied { command, .. }) => Some(&**command),
@@ -52,8 +53,9 @@ pub fn note(world: &mut World, mut led: Led, outputs: &[Output]) {
     }
 }
 
-/// The operator names this member while none leads: the commits that it lacks are given up, and at its
-/// grant those, too, that a host has acknowledged since, in the moment in which it woke.
+/// Withdraws protection from the commits that a member lacks when the operator chooses it while
+/// there is no leader. This is repeated at the grant, for commits that a resuming host has
+/// acknowledged in the meantime.
 pub fn give_up_what_lacks(world: &mut World, name: &str) {
     let named = world.hosts.iter().find(|host| host.name == name);
     let wal = named.and_then(|host| host.postgres.cluster()).map(|cluster| &cluster.wal);
@@ -68,7 +70,7 @@ mod tests {
     use crate::plan::Plan;
     use surus_pure::cluster::state::{Decision, Purpose};
 
-    /// A setting that changes just behind a grant is often applied with it.
+    /// A setting that changes just after a grant is often applied in the same batch.
     #[test]
     fn a_grant_is_judged_by_the_limit_in_force_before_it() {
         let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());

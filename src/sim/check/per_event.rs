@@ -1,4 +1,5 @@
-//! The promises that can be judged at any instant, and those that a new entry of the log calls for.
+//! Checks the promises that must hold at every instant and the promises that concern a new Raft log
+//! entry.
 use super::liveness::flow_termination;
 use super::safety::{
     durability, leader_completeness, second_primary, single_bootstrap, single_writer,
@@ -10,17 +11,18 @@ use crate::model::host::Host;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::SynchronousMode;
 
-/// True when time alone may have changed what is judged since the last time: a host that was suspended has
-/// just gone on, and its PostgreSQL counts as writable again; or a second primary has to be named in time.
+/// Returns true if the passage of time alone may have changed the result since the last check.
+/// Either a suspended host has just resumed and its PostgreSQL is considered writable again, or a
+/// second primary must be reported by a deadline.
 pub fn is_time_to_judge(world: &World) -> bool {
     let wakes = |host: &Host| host.guard.waking_until > world.checks.judged_at;
     !world.checks.unnamed.is_empty() || world.hosts.iter().any(wakes)
 }
 
-/// Checks every promise that can be judged at any instant.
+/// Checks every promise that must hold at every instant.
 ///
 /// # Errors
-/// The first promise that was broken since the last check.
+/// Returns the first violation since the last check.
 pub fn check(world: &mut World) -> Result<(), Violation> {
     world.checks.judged_at = world.ctx.now;
     watch_log(world);
@@ -37,7 +39,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
     world.checks.end_event()
 }
 
-/// Follows the newest applied entry; nodes apply the same entries, so one of them is enough.
+/// Checks the newest applied entry. All nodes apply the same entries, so one node is enough.
 fn watch_log(world: &mut World) {
     let newest = newest(&world.hosts).filter(|core| core.cluster().applied > world.checks.applied);
     let Some(core) = newest else { return };
@@ -56,7 +58,7 @@ fn watch_log(world: &mut World) {
         true => checks.synchronous_epochs.insert(state.epoch),
         false => checks.synchronous_epochs.remove(&state.epoch),
     };
-    // A leader that went on by promises may write until the next one takes its lease up.
+    // A leader in failsafe mode may accept writes until the next leader starts using its lease.
     let goes_on = has_failsafe(world);
     if let Some(epoch) = ended {
         let finding = single_writer::lease_ended(world, epoch).filter(|_| !goes_on);
@@ -87,19 +89,20 @@ fn watch_log(world: &mut World) {
     state_agreement::reached(&mut world.checks, state);
 }
 
-/// True while a leader may go on without an arbiter. That no two write is judged all the same.
+/// Returns true while a leader may continue without an arbiter. The single-writer check still
+/// applies.
 fn has_failsafe(world: &World) -> bool {
     newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some())
 }
 
-/// The names and copies that the log has as synchronous.
+/// Returns the names and copy IDs of the synchronous standbys in the Raft log.
 fn synchronous_set(state: &ClusterState) -> Vec<(String, Option<u64>)> {
     let Some(sync) = &state.sync else { return Vec::new() };
     let named = |name: &String| (name.clone(), sync.copies.get(name).copied());
     sync.sync_standby.iter().map(named).collect()
 }
 
-/// True when an operator named the new leader while no lease was in force.
+/// Returns true if an operator chose the new leader while no lease was held.
 fn is_by_hand(world: &World, state: &ClusterState) -> bool {
     let winner = state.lease.as_ref().and_then(|lease| state.name_of(lease.holder));
     let before = state.epoch.saturating_sub(1);
@@ -111,7 +114,8 @@ mod tests {
     use super::*;
     use crate::plan::Plan;
 
-    /// Else it could be named too late between two events that change something, and that would be overlooked.
+    /// Otherwise a report that comes too late, between two events that change state, would go
+    /// unnoticed.
     #[test]
     fn every_event_is_judged_while_a_second_primary_is_unnamed() {
         let mut world = World::new(Plan::quiet(1, 3));

@@ -1,4 +1,5 @@
-//! The questions that time answers, asked ten times a second: what lasts too long, and what changes without a cause.
+//! Time-dependent checks, which run ten times per second. They detect conditions that last too long
+//! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
     commit_progress, idle_log, lease_grant, quiescence, silent_standby, successor, votes,
@@ -6,7 +7,7 @@ use super::liveness::{
 use super::safety::health_checks;
 use crate::engine::world::World;
 
-/// Asks them.
+/// Runs all periodic checks.
 pub fn check(world: &mut World) {
     active_faults::watch(world);
     let finding = idle_log::written(world);

@@ -1,41 +1,46 @@
-//! Calm: for how long nothing has disturbed the cluster, and all has been well besides. A change in it has no cause
-//! outside.
+//! Tracks how long the cluster has been undisturbed and healthy. A change during such a steady
+//! state has no external cause.
 use surus_pure::cluster::Millis;
 use surus_pure::config::Dynamic;
 use surus_pure::flow::node::State;
 
-/// The time in ms after which all is done that a disturbance has led to. The last steps are those of a synchronous set.
+/// The time in ms after which all consequences of a disturbance are over. The last of them are
+/// changes to the synchronous set.
 pub const SETTLES_MS: Millis = 20_000;
 
-/// True at one look in ten: often enough for what lasts, where it costs something to find out.
+/// Returns true for one in ten periodic checks. That is often enough for expensive checks of
+/// lasting conditions.
 pub fn is_next_second(now: Millis) -> bool {
     now % 1_000 < 100
 }
 
-/// The last disturbance of a run, and since when its cluster is well.
+/// The time of the last disturbance and the time since which the cluster has been healthy.
 #[derive(Debug, Default)]
 pub struct Calm {
-    /// The real time of the last fault or order, or of the last look at which one was still at work, in ms.
+    /// The real time in ms of the last fault or operator request, or of the last check at which one
+    /// was still in effect.
     pub disturbed_at: Millis,
-    /// The real time since which all has been well, in ms; `None`: it is not, or the faults have not ended yet.
+    /// The real time in ms since which the cluster has been healthy, or `None` if it is unhealthy
+    /// or fault injection has not ended.
     pub well_since: Option<Millis>,
 }
 
 impl Calm {
-    /// True when nothing has disturbed the cluster for so many ms.
+    /// Returns true if the cluster has been undisturbed for `ms` milliseconds.
     pub fn has_lasted(&self, ms: Millis, now: Millis) -> bool {
         now >= self.disturbed_at + ms
     }
 
-    /// True when all has been well and undisturbed for so long that nothing is left to do.
+    /// Returns true if the cluster has been healthy and undisturbed for so long that no work
+    /// remains.
     pub fn is_settled(&self, now: Millis) -> bool {
         let is_well = self.well_since.is_some_and(|since| now >= since + SETTLES_MS);
         is_well && self.has_lasted(SETTLES_MS, now)
     }
 
-    /// A node's own flow has moved. The leader exchanges a synchronous standby that is further behind another one than
-    /// `maximum_lag_on_syncnode` allows: with a low limit each burst of writes can do that, and the cluster settles
-    /// anew.
+    /// Records a transition of a node's top-level flow. The leader replaces a synchronous standby
+    /// that lags behind another standby by more than `maximum_lag_on_syncnode`. With a low limit,
+    /// any burst of writes can cause that, so the cluster has to settle again.
     pub fn node_moved(&mut self, dynamic: &Dynamic, to: State) {
         if to == State::AdjustingSync && dynamic.maximum_lag_on_syncnode > 0 {
             self.well_since = None;
@@ -57,7 +62,8 @@ mod tests {
         assert!(!settled(0, Some(80_001)) && !settled(0, None));
     }
 
-    /// Without a limit nothing but a fault of Surus exchanges the standbys of a settled cluster.
+    /// Without a limit, only a bug in Surus would replace the synchronous standbys of a settled
+    /// cluster.
     #[test]
     fn only_a_limit_of_their_lag_excuses_an_exchange_of_standbys() {
         let stays_settled = |maximum_lag_on_syncnode: i64, to: State| {

@@ -13,49 +13,52 @@ use surus_pure::problem::{Problem, problem};
 /// `surus sim …`
 #[derive(Args, Debug)]
 pub struct SimArgs {
-    /// One seed, told in full
+    /// Run a single seed to completion
     #[arg(long, conflicts_with_all = ["seeds", "time", "scenario"])]
     pub seed: Option<u64>,
-    /// Seeds from A up to but not including B; without B as many as there is time for
+    /// Run the seeds from A up to but not including B; without B, run as many as time allows
     #[arg(long, value_name = "A..B", value_parser = range)]
     pub seeds: Option<Range<u64>>,
-    /// For how long, as 90s or 10m; without --seeds from a first seed that depends on the clock
+    /// Time limit, such as 90s or 10m; without --seeds, the first seed is derived from the clock
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     pub time: Option<Duration>,
-    /// Members of every cluster; without it three, sometimes five
+    /// Number of members in each cluster; by default three, sometimes five
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: Option<u64>,
-    /// Only these faults, separated by commas: kill_daemon, freeze, …
+    /// Inject only these faults, separated by commas: kill_daemon, freeze, …
     #[arg(long, value_delimiter = ',', value_parser = kinds())]
     pub faults: Vec<String>,
-    /// Short stories: a few faults that have to do with each other, within seconds
+    /// Generate short scenarios with a few related faults within seconds of each other
     #[arg(long, alias = "dense", conflicts_with = "scenario")]
     pub clustered: bool,
-    /// Stories of a scenario file or a directory again, with other random numbers and another timing
+    /// Rerun the scenarios in a file or directory with different random numbers and timing
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "clustered", "nodes", "faults"])]
     pub vary: Option<PathBuf>,
-    /// A folder of its own for the stories that have met something new, from which others are made
+    /// Dedicated directory that keeps the scenarios with new coverage, from which further scenarios
+    /// are derived
     #[arg(long, value_name = "DIR", conflicts_with_all = ["scenario", "vary", "seed"])]
     pub corpus: Option<PathBuf>,
-    /// A scenario file (several, where it is a directory)
+    /// Run a scenario file, or all scenario files in a directory
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "time", "nodes", "faults"])]
     pub scenario: Option<PathBuf>,
-    /// Where the shortest history of a failure is written, as a scenario
+    /// File to which the minimized scenario of a failure is written
     #[arg(long, value_name = "FILE", default_value = "surus-sim-failure.yaml")]
     pub failure: PathBuf,
-    /// Also write every transition of the run, for `surus replay`; with --seed or --scenario
+    /// Also write every transition of the run to this file, for `surus replay`; requires --seed or
+    /// --scenario
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
-    /// Threads; without it one for each core
+    /// Number of threads; by default one per core
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Print every event of a run
     #[arg(long, alias = "aloud")]
     pub verbose: bool,
-    /// Afterwards list the states and steps of the charts that no run has walked
+    /// Afterwards, list the chart states and transitions that no run reached
     #[arg(long)]
     pub unreached: bool,
-    /// Steps of the charts that earlier runs have walked; those of this one are added
+    /// File with the chart transitions that earlier runs covered; this run's transitions are added
+    /// to it
     #[arg(long, value_name = "FILE")]
     pub walked: Option<PathBuf>,
 }
@@ -68,7 +71,7 @@ fn range(text: &str) -> Result<Range<u64>, Problem> {
     if from < to { Ok(from..to) } else { Err(wrong()) }
 }
 
-/// A time as 90s or 10m.
+/// Parses a duration such as 90s or 10m.
 pub fn duration(text: &str) -> Result<Duration, Problem> {
     let parsed = text.parse::<SignedDuration>().ok().and_then(|d| Duration::try_from(d).ok());
     parsed.ok_or_else(|| problem!("`{text}` is no time: write 90s, 10m or 1h30m"))
@@ -88,7 +91,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
 }
 
 impl SimArgs {
-    /// The command that repeats one seed.
+    /// Returns the command that reproduces the run of one seed.
     pub fn again(&self, seed: u64) -> String {
         if self.corpus.is_some() {
             return format!("surus sim --scenario {}", self.failure.display());

@@ -1,4 +1,5 @@
-//! `surus sim --corpus`: the stories of a folder, told again, mixed and replaced by better ones.
+//! Implements `surus sim --corpus`, which reruns the scenarios in a directory, derives new
+//! scenarios from them and keeps the better ones.
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -10,7 +11,7 @@ use crate::runner::run;
 use crate::runner::seeds::Outcome;
 use surus_pure::problem::Problem;
 
-/// The corpus of a folder, and the stories there that have not been told since.
+/// A corpus directory, with its stored scenarios that have not been rerun yet.
 pub struct Kept<'a> {
     folder: &'a Path,
     before: Mutex<Vec<Plan>>,
@@ -22,21 +23,22 @@ fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Kept<'_> {
-    /// The stories of this folder, which may be empty, or missing.
+    /// Loads the scenarios in `folder`, which may be empty or missing.
     ///
     /// # Errors
-    /// A file there is no scenario.
+    /// Returns an error if a file in the directory is not a valid scenario.
     pub fn open(folder: &Path) -> Result<Kept<'_>, Problem> {
         let is_empty = std::fs::read_dir(folder).map_or(true, |mut files| files.next().is_none());
         let before = if is_empty { Vec::new() } else { stories(folder)? };
         Ok(Kept { folder, before: Mutex::new(before), corpus: Mutex::default() })
     }
 
-    /// Tells a story of the folder, then new ones and such as are made of those that are kept.
+    /// Runs the next stored scenario. Once all have run, runs a new scenario or one derived from
+    /// the corpus.
     pub fn run(&self, seed: u64, wanted: &Wanted) -> Outcome {
         let before = locked(&self.before).pop();
         let plan = before.unwrap_or_else(|| locked(&self.corpus).next(seed, wanted));
-        // The seed alone does not tell this story again.
+        // The seed alone does not reproduce this scenario.
         AGAIN.set(Some(format!(
             "surus sim --scenario FILE, with this as the file:\n{}",
             text(&plan)
@@ -46,7 +48,7 @@ impl Kept<'_> {
         Ok(summary)
     }
 
-    /// Writes the stories that are kept; the exit code.
+    /// Writes the retained scenarios and returns the exit code.
     pub fn close(self) -> i32 {
         let corpus = locked(&self.corpus);
         let untold = locked(&self.before).len();

@@ -1,4 +1,4 @@
-//! The report of a broken promise: its shortest history, as a story and as a scenario file.
+//! Reports a broken promise with its minimized scenario, both as text and as a scenario file.
 use std::time::Duration;
 
 use super::args::SimArgs;
@@ -7,11 +7,11 @@ use crate::plan::scenario::Scenario;
 use crate::runner::run::Failure;
 use crate::runner::shrink::shrink;
 
-/// The time for a few hundred runs.
+/// Time limit for minimization, which is enough for a few hundred runs.
 const SHRINKING: Duration = Duration::from_secs(60);
 
-/// Reports the promise, the seed, the shortest history in words, and the command that repeats it; the exit
-/// code.
+/// Prints the broken promise, the seed, the minimized scenario and the command that reproduces it.
+/// Returns the exit code.
 pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     let seed = failure.plan.seed;
     failure.again = args.again(seed);
@@ -33,7 +33,7 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     1
 }
 
-/// A failure's plan in plain words.
+/// Formats a failure's plan as a readable timeline.
 fn story(failure: &Failure) -> String {
     let plan = &failure.plan;
     let mode = if plan.synchronous { "synchronous" } else { "asynchronous" };

@@ -1,4 +1,5 @@
-//! `surus sim`: whole clusters, thousands of faults, every promise checked after every event.
+//! The `surus sim` command, which simulates complete clusters under thousands of faults and checks
+//! every promise after every event.
 mod args;
 mod corpus;
 mod failure;
@@ -12,7 +13,8 @@ pub use scenarios::stories;
 
 use super::plan::correlated;
 
-/// The exit code: 0 when every promise held, 1 when one was broken, 2 when nothing could be run.
+/// Runs the command. Returns exit code 0 if every promise held, 1 if a promise was broken, and 2 if
+/// nothing could be run.
 pub fn main(args: &SimArgs) -> i32 {
     match (&args.scenario, &args.history, args.seed) {
         (None, Some(_), None) => {
@@ -30,7 +32,7 @@ pub fn main(args: &SimArgs) -> i32 {
     }
 }
 
-/// A fault that was asked for and happens in no clustered story.
+/// Returns a requested fault kind that clustered scenarios never generate.
 fn missing_kind(args: &SimArgs) -> Option<&String> {
     args.faults.iter().find(|kind| args.clustered && !correlated::has_kind(kind))
 }

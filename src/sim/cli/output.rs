@@ -1,4 +1,5 @@
-//! What `surus sim` prints and writes besides the result: histories, coverage, the run of a panic.
+//! The secondary output of `surus sim`: histories, coverage, and the command that reproduces a
+//! panic.
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -8,7 +9,7 @@ use crate::plan::Plan;
 use crate::runner::coverage::{StepWalked, reach};
 use crate::runner::{coverage_file, run};
 
-/// Prints a line; a reader that has gone has what it wanted.
+/// Prints a line. If the reader has closed the pipe, the process exits successfully.
 macro_rules! print_line {
     ($($text:tt)*) => {
         $crate::cli::output::line(&format!($($text)*))
@@ -24,17 +25,17 @@ pub fn line(text: &str) {
 }
 
 thread_local! {
-    /// The command that repeats what this thread runs, for the last words of an assertion.
+    /// The command that reproduces this thread's run, printed if an assertion fails.
     pub static AGAIN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Names the run in which an assertion failed, before the panic ends the process.
+/// Prints the command that reproduces a failed assertion, before the panic terminates the process.
 pub fn tell_run_of_a_panic() {
     let Some(again) = AGAIN.take() else { return };
     eprintln!("an assertion of the decision code failed\nagain: {again}");
 }
 
-/// Runs a plan once more and writes its history; runs are the same every time.
+/// Reruns a plan and writes its history. Runs are deterministic, so the rerun is identical.
 pub fn write_history(plan: Plan, args: &SimArgs) {
     let Some(file) = &args.history else { return };
     match std::fs::write(file, run::history(plan).to_string()) {
@@ -43,8 +44,7 @@ pub fn write_history(plan: Plan, args: &SimArgs) {
     }
 }
 
-/// Prints the steps of charts that were walked, with those of earlier runs where that is wanted; the exit
-/// code.
+/// Prints the chart coverage, including that of earlier runs if requested. Returns the exit code.
 pub fn print_coverage(walked: BTreeSet<StepWalked>, args: &SimArgs) -> i32 {
     let walked = match args.walked.as_ref().map(|file| (file, coverage_file::add(file, &walked))) {
         None => walked,

@@ -1,4 +1,4 @@
-//! `surus sim --scenario`: one file, or all of a directory.
+//! Implements `surus sim --scenario` for one file or all files in a directory.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::runner::coverage::StepWalked;
 use crate::runner::run::Summary;
 use surus_pure::problem::{Problem, problem};
 
-/// Runs a scenario file, or all of a directory; the exit code.
+/// Runs a scenario file, or all scenario files in a directory. Returns the exit code.
 pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
     let files = match files(path) {
         Ok(files) => files,
@@ -25,10 +25,10 @@ pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
     code.max(print_coverage(walked, args))
 }
 
-/// The plans of a scenario file, or of all in a directory.
+/// Returns the plans of a scenario file, or of all scenario files in a directory.
 ///
 /// # Errors
-/// The first file that cannot be read, with the place.
+/// Returns the error and location of the first file that cannot be read.
 pub fn stories(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
     let plans: Vec<Plan> =

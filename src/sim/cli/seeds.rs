@@ -1,4 +1,4 @@
-//! `surus sim` without a scenario: one seed, or as many as there is time for.
+//! Runs `surus sim` without a scenario: one seed, or as many as time allows.
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::runner::coverage::{StepWalked, reach};
 use crate::runner::run::{self, Failure, Summary};
 use crate::runner::seeds::{self, Outcome};
 
-/// The sum of all runs so far.
+/// The totals of all runs so far.
 #[derive(Default)]
 struct Tally {
     runs: u64,
@@ -54,12 +54,13 @@ impl Tally {
     }
 }
 
-/// The time between two renewals of the line that shows the progress.
+/// The interval between updates of the progress line.
 const SHOWN_EVERY: Duration = Duration::from_millis(200);
-/// The same where no terminal is, and every line stays.
+/// The interval between progress lines if the output is not a terminal, where lines cannot be
+/// overwritten.
 const SAID_EVERY: Duration = Duration::from_secs(30);
 
-/// Runs one seed or many, until a promise is broken or the time is up; the exit code.
+/// Runs one or more seeds until a promise is broken or the time is up. Returns the exit code.
 pub fn seeds(args: &SimArgs) -> i32 {
     let stories = args.vary.as_deref().map_or(Ok(Vec::new()), stories);
     let kept = args.corpus.as_deref().map(Kept::open).transpose();

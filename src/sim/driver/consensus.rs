@@ -1,5 +1,5 @@
-//! The consensus of each node as the simulator drives it: one input after the other, and what the
-//! consensus asks for is done.
+//! Drives each node's consensus machine in the simulator: passes it one input at a time and
+//! executes its outputs.
 use std::convert::Infallible;
 
 use crate::check::liveness::lease_stability;
@@ -21,8 +21,8 @@ use surus_pure::machine::any::Answer;
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
 
-/// Gives the consensus of a node one input, and does what it asks for. True where nothing has changed that is judged
-/// after every event.
+/// Passes one input to a node's consensus machine and executes the outputs. Returns true if nothing
+/// changed that the per-event checks read.
 pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
     let local = world.hosts[at].local(&world.ctx);
     let Some(daemon) = &mut world.hosts[at].daemon else { return true };
@@ -48,31 +48,33 @@ pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
     is_idle
 }
 
-/// The last entry that is applied, the term as arbiter, and the time for which that respects a lease.
+/// Returns the consensus state that the per-event checks read: the applied index, the term as
+/// arbiter, and the time until which the arbiter honors the lease.
 fn judged(core: &Consensus) -> (u64, Option<u64>, Option<(u64, Millis)>) {
     let group = core.group().filter(|group| group.is_leader());
     (core.cluster().applied, group.map(|group| group.term()), core.lease_not_before())
 }
 
-/// True for an output that changes nothing of what is judged after every event.
+/// Returns true if the output changes nothing that the per-event checks read.
 fn is_harmless(hosts: &[Host], output: &Output) -> bool {
     match output {
         Output::SendRaft { .. } | Output::SendPeer { .. } | Output::Write(_) => true,
-        // Facts of others count beside a primary that a person has made, which the node has to name.
+        // Other nodes' facts matter while a manually promoted primary exists, because the node has
+        // to report it.
         Output::Changed => !hosts.iter().any(|host| host.postgres.is_made_by_hand()),
         _ => false,
     }
 }
 
-/// Proposes a command on this node, for the operator.
+/// Proposes a command on this node on behalf of the operator.
 pub fn propose(world: &mut World, at: usize, command: Command) {
     world.checks.calm.disturbed_at = world.ctx.now;
     let ticket = world.ctx.fresh();
     feed(world, at, Input::Propose { ticket, command });
 }
 
-/// Connects daemons that can reach each other, and notices after a while that others cannot. True where all stays as it
-/// was.
+/// Connects daemons that can reach each other, and disconnects unreachable ones after a delay.
+/// Returns true if no connection changed.
 pub fn check_connections(hosts: &[Host], network: &mut Network, ctx: &mut Context) -> bool {
     let mut stays = true;
     for a in 0..hosts.len() {
@@ -93,8 +95,9 @@ pub fn check_connections(hosts: &[Host], network: &mut Network, ctx: &mut Contex
     stays
 }
 
-/// Connects two daemons, the smaller number first; false where one stands still, does not find the other, or refuses it.
-/// Compiled into the loop above it would make that several times as slow, and there is seldom anything to connect.
+/// Connects two daemons; `one` has the lower node number. Returns false if either is frozen, does
+/// not dial the other's address or rejects it. This function is not inlined because it is rarely
+/// called and would make the caller's loop several times slower.
 #[inline(never)]
 fn connect(one: &Host, other: &Host, network: &mut Network, ctx: &mut Context) -> bool {
     let refuses = one.frozen || other.frozen || !one.knows(other) || !other.knows(one);
@@ -105,14 +108,14 @@ fn connect(one: &Host, other: &Host, network: &mut Network, ctx: &mut Context) -
     true
 }
 
-/// True where the daemon here dials the other one at its present address.
+/// Returns true if the daemon on `host` dials the current address of `other`.
 fn dials(host: &Host, other: &Host) -> bool {
     let addr = &other.member.raft_addr;
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     *addr == addr_of(other.at) || core.is_some_and(|core| core.targets().contains(addr))
 }
 
-/// How far the holder is, if this input says so.
+/// Returns the lease holder's position if this input reports it.
 fn leader_heard(core: &Consensus, input: &Input) -> Option<LeaderHeard> {
     let (id, facts) = match input {
         Input::Peer { message: PeerMessage::Facts(facts), .. } => (facts.raft_id, &**facts),
@@ -125,7 +128,7 @@ fn leader_heard(core: &Consensus, input: &Input) -> Option<LeaderHeard> {
     writes.then(|| LeaderHeard { id, serial, leader: facts.as_leader(lease.epoch), applied })
 }
 
-/// The simulated disk takes a founding record at once, and never refuses it.
+/// Writes a cluster formation record. The simulated write is immediate and never fails.
 fn write_founding_record(
     world: &mut World,
     at: usize,
@@ -191,13 +194,13 @@ fn carry_out(world: &mut World, at: usize, output: Output) {
                 }
             }
         }
-        // Who may be connected is up to the network.
+        // The simulated network decides which nodes are connected.
         Output::Targets(_) => {}
     }
 }
 
-/// The log's outcome of a proposal reaches the flow that waits for it. Without a quorum there is none: it
-/// is proposed again.
+/// Delivers the outcome of a proposal to the flow that waits for it. Without a quorum there is no
+/// outcome, and the command is proposed again.
 fn receive(world: &mut World, at: usize, ticket: u64, outcome: Result<Outcome, Problem>) {
     let flows = world.hosts[at].daemon.iter().flat_map(|daemon| &daemon.flows);
     let mut waiting = flows.filter_map(|flow| {

@@ -1,4 +1,5 @@
-//! The facts that a simulated node publishes about itself, its PostgreSQL and the other site.
+//! Builds the facts that a simulated node publishes about itself, its PostgreSQL and the other
+//! site.
 use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
@@ -16,12 +17,14 @@ use surus_pure::node::status;
 use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::postgres::state::{PgState, Role};
 
-/// The longest silence of a standby that is still streaming on its primary's books, in ms.
+/// The longest time without a message, in ms, for which a primary still lists a standby as
+/// streaming.
 const SENDER_MS: Millis = 2500;
-/// The longest silence of a primary from which a standby still streams on its own books, in ms.
+/// The longest time without a message, in ms, for which a standby still reports itself as
+/// streaming.
 const STREAMS_MS: Millis = 1000;
 
-/// Everything that this node publishes; `sql` is the result of its last poll.
+/// Returns the facts that this node publishes. `sql` is the result of its last poll.
 pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
     let postgres = &host.postgres;
     let (state, role) = state(postgres);
@@ -83,7 +86,7 @@ fn state(postgres: &Postgres) -> (PgState, Role) {
     }
 }
 
-/// The answers of this node's PostgreSQL now; `None` when it does not answer.
+/// Returns the current SQL facts of this node's PostgreSQL, or `None` if it does not respond.
 pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     let postgres = &host.postgres;
     let server = postgres.server.as_ref().filter(|_| postgres.answers())?;
@@ -101,7 +104,8 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         timeline: cluster.wal.timeline(),
         left: cluster.wal.history().last().copied(),
         flush_lsn: if recovers { Default::default() } else { end },
-        // As in production: before all is replayed that a standby held at its start, it has received nothing.
+        // As in production, a standby reports no receive LSN until it has replayed the WAL that it
+        // had at startup.
         receive_lsn: if recovers && replayed == end { end } else { Default::default() },
         replay_lsn: if recovers { replayed } else { Default::default() },
         replication_state: (recovers && streams).then(|| String::from("streaming")),
@@ -119,7 +123,8 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     Some(sql)
 }
 
-/// The timeline on which this copy has accepted writes without a lease, and has not led; 0: none.
+/// Returns the timeline on which this copy accepted writes without ever holding the lease for it,
+/// or 0 if there is none.
 pub fn beside_on(host: &Host) -> u32 {
     let Some((copy, timeline)) = host.disk.beside else { return 0 };
     let Some(cluster) = host.postgres.cluster().filter(|it| it.copy == copy) else { return 0 };
@@ -131,7 +136,7 @@ pub fn beside_on(host: &Host) -> u32 {
     if has_led { 0 } else { timeline }
 }
 
-/// The standbys that stream on this server's books.
+/// Returns the standbys that this server lists as streaming.
 pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
     let (Some(server), Some(cluster)) = (&postgres.server, postgres.cluster()) else {
         return Vec::new();
@@ -155,8 +160,8 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
     fresh.map(sender).collect()
 }
 
-/// The answers of the other site, as the leader of a standby cluster publishes them while its lease is alive;
-/// `None` on any other node.
+/// Returns the facts about the other site, which a standby leader publishes while its lease is
+/// valid. Returns `None` on any other node.
 pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<RemoteFacts> {
     let core = &host.daemon.as_ref()?.core;
     let address = core.dynamic().standby_cluster.as_ref()?.address();
@@ -185,7 +190,7 @@ mod tests {
     use super::*;
     use crate::testing::quiet_standby_cluster;
 
-    /// As in production: the log may have a lease for long that its holder could not renew.
+    /// As in production, the Raft log may show a lease long after its holder failed to renew it.
     #[test]
     fn a_leader_watches_the_other_site_while_its_lease_is_alive() {
         let (mut world, leader) = quiet_standby_cluster();

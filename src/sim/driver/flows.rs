@@ -1,5 +1,5 @@
-//! A node's flows as the simulator drives them: it carries out what each
-//! [`Frame`] orders, and decides nothing.
+//! Drives a node's flows in the simulator. The driver executes the commands of each [`Frame`] and
+//! makes no decisions.
 use std::io;
 
 use super::situation;
@@ -27,28 +27,28 @@ use surus_pure::node::requests;
 use surus_pure::operation::{FlowInput, Operation, Report};
 use surus_pure::problem::Problem;
 
-/// One in so many of the cancelled operations answers all the same.
+/// One in this many canceled operations still reports a result.
 const LATE_ANSWERS: u64 = 3;
-/// The delays of such an answer, in ms.
+/// The possible delays of such a result, in ms.
 const LATE_MS: [u64; 4] = [3, 60, 400, 2500];
 
-/// One node's flows, with everything that they may change: their host, the connections that end with the
-/// daemon, and the memory of the checks.
+/// One node's flows, with everything that they may change: their host, the connections that close
+/// when the daemon exits, and the state of the checks.
 pub struct FlowDriver<'a> {
-    /// The host on which they run.
+    /// The host on which the flows run.
     pub host: &'a mut Host,
-    /// The network, for the end of the daemon.
+    /// The network, which is needed when the daemon exits.
     pub network: &'a mut Network,
-    /// The checks that judge each step.
+    /// The checks that validate each step.
     pub checks: &'a mut Checks,
-    /// Time, randomness and queue.
+    /// The time, random generator and event queue.
     pub ctx: &'a mut Context,
 }
 
 impl FlowDriver<'_> {
-    // ---- what flows are given
+    // ---- inputs to flows
 
-    /// Begins the node's own flow, or resumes it: the daemon has just started.
+    /// Starts or resumes the node flow when the daemon starts.
     pub fn begin(&mut self) {
         let serial = self.ctx.fresh();
         let disk = &mut self.host.disk;
@@ -57,7 +57,7 @@ impl FlowDriver<'_> {
         self.push(serial, begun);
     }
 
-    /// Gives one flow the result of its own work.
+    /// Delivers the result of an operation, child flow or delay to its flow.
     pub fn answer(&mut self, serial: u64, answer: Answer) {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };
@@ -74,7 +74,7 @@ impl FlowDriver<'_> {
         self.moved(serial, outcome);
     }
 
-    /// Answers late for an operation that was cancelled: it had ended already.
+    /// Delivers a late result for a canceled operation that had already finished.
     pub fn answer_late(&mut self, serial: u64, visit: u64) {
         let result = match visit % 2 {
             0 => Ok(Report::Done),
@@ -83,7 +83,7 @@ impl FlowDriver<'_> {
         self.answer(serial, Answer::of(visit, result));
     }
 
-    /// Gives all flows the situation. True when none of them has moved.
+    /// Delivers the situation to all flows. Returns true if no flow took a step.
     pub fn notify(&mut self) -> bool {
         if let Some(daemon) = &mut self.host.daemon {
             daemon.notify_is_due = false;
@@ -109,7 +109,8 @@ impl FlowDriver<'_> {
         true
     }
 
-    /// Notifies every flow of an occurrence: the parent first, then the child that it has by then.
+    /// Notifies every flow of an occurrence: the parent first, and then whichever child it has
+    /// afterwards.
     pub fn occurred(&mut self, what: Occurrence<'_>) {
         let mut level = 0;
         while let Some(daemon) = &mut self.host.daemon {
@@ -121,7 +122,7 @@ impl FlowDriver<'_> {
         }
     }
 
-    // ---- what flows order
+    // ---- commands from flows
 
     fn push(&mut self, serial: u64, begun: io::Result<(Frame, Vec<Order>)>) {
         let (frame, orders) = match begun {
@@ -165,7 +166,7 @@ impl FlowDriver<'_> {
         self.host.notify_soon(self.ctx);
     }
 
-    /// The operator's request whose work has begun is not asked for again.
+    /// Clears the operator requests whose work has started, so that they are not repeated.
     fn fulfil_requests(&mut self, from: &str, to: &str) {
         let Some(daemon) = &mut self.host.daemon else { return };
         if let (Some(from), Some(to)) = (State::from_text(from), State::from_text(to)) {
@@ -175,7 +176,7 @@ impl FlowDriver<'_> {
         }
     }
 
-    /// Carries out what a record has ordered.
+    /// Executes the commands of a persisted step.
     fn carry_out(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
         for order in orders {
             if self.host.flow(serial).is_none() {
@@ -214,7 +215,7 @@ impl FlowDriver<'_> {
         token
     }
 
-    /// Begins an operation: it is polled for the first time soon.
+    /// Starts an operation by scheduling its first poll.
     fn begin_operation(&mut self, serial: u64, token: u64) {
         let ctx = &mut *self.ctx;
         let slow = if ctx.healed { OPERATION_MS_MAX } else { ctx.plan.operation_ms_max };
@@ -222,7 +223,7 @@ impl FlowDriver<'_> {
         ctx.for_daemon(self.host.at, wait, DaemonEvent::Work { serial, token });
     }
 
-    /// Stops the work of a flow's state; children end with it.
+    /// Cancels the operation of a flow's state and terminates its child flows.
     fn cancel(&mut self, serial: u64) {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };
@@ -257,14 +258,15 @@ impl FlowDriver<'_> {
         }
     }
 
-    /// Ends a flow that came to rest: its parent is given the result; without a parent the daemon ends.
+    /// Removes a finished flow and delivers its result to the parent. If there is no parent, the
+    /// daemon exits.
     fn end(&mut self, serial: u64, result: Result<Report, Problem>) {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
             recovery::was_told_to_stop(self.checks, self.host);
             self.host.kill_daemon("it was told to stop", self.network, self.ctx);
-            // Unless it shall stay away.
+            // The start is ignored if the daemon must stay down.
             return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);
         }
         daemon.flows.truncate(level);
@@ -273,7 +275,8 @@ impl FlowDriver<'_> {
         self.answer(parent, Answer::of(visit, result));
     }
 
-    /// Ends the daemon whose record could not be written, or which died over it: nothing was done.
+    /// Terminates a daemon whose journal write failed or that crashed during the write. No effect
+    /// of the step has been executed.
     fn fence(&mut self, problem: &io::Error) {
         if JournalFate::of(problem) == Some(JournalFate::Refuses) {
             self.ctx.log(self.host.at, "the journal cannot be written: fences itself");

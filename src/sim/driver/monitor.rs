@@ -1,6 +1,6 @@
-//! The polls by which a node knows its own PostgreSQL, and the facts that it publishes after each.
+//! Polls a node's PostgreSQL and publishes the node's facts after each poll.
 //!
-//! One regular poll at a time: a slow one shows the state at its beginning.
+//! Only one regular poll runs at a time. A slow poll reports the state as of its start.
 use super::{consensus, facts};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -13,11 +13,11 @@ use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Occurrence;
 
-/// The longest delay of a regular poll, in ms: the poll before it took its time.
+/// The maximum extra delay of a regular poll in ms, which models the duration of the previous poll.
 const LATE_MS_MAX: Millis = 50;
 
-/// Polls for the regular facts, and schedules the next time: as often as the daemon does. The answer is that of
-/// [`consensus::feed`], here and below.
+/// Runs a regular poll and schedules the next one at the daemon's interval. This function and the
+/// following ones return the result of [`consensus::feed`].
 pub fn observe(world: &mut World, at: usize) -> bool {
     let is_idle = poll(world, at, 0);
     let (host, ctx) = (&world.hosts[at], &mut world.ctx);
@@ -27,7 +27,7 @@ pub fn observe(world: &mut World, at: usize) -> bool {
     is_idle
 }
 
-/// Polls PostgreSQL, or lets it be polled when the present poll is over; `round` is the arbiter's, or 0.
+/// Polls PostgreSQL now or after the current poll finishes. `round` is the arbiter's round, or 0.
 pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
     if world.ctx.plan.look_ms_max == 0 || world.ctx.healed {
         return poll_at_once(world, at, round);
@@ -37,15 +37,15 @@ pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
     true
 }
 
-/// Polls PostgreSQL in no time, beside a regular poll that is under way: an operation has changed
-/// something.
+/// Polls PostgreSQL instantaneously, even if a regular poll is in progress, because an operation
+/// has changed something.
 pub fn poll_at_once(world: &mut World, at: usize, round: u64) -> bool {
     let host = &mut world.hosts[at];
     let (number, sql) = (host.polls.sequence.begin(), facts::sql(host, &world.ctx));
     publish(world, at, (round, number), sql)
 }
 
-/// Ends a regular poll with its result, and begins the next if one is wanted.
+/// Finishes a regular poll with its result and starts the next poll if one is pending.
 pub fn end_poll(world: &mut World, at: usize, poll: (u64, u64), sql: Option<SqlFacts>) -> bool {
     world.hosts[at].polls.is_polling = false;
     let is_idle = publish(world, at, poll, sql);
@@ -53,7 +53,7 @@ pub fn end_poll(world: &mut World, at: usize, poll: (u64, u64), sql: Option<SqlF
     is_idle
 }
 
-/// The end of the postmaster is noticed: the node publishes it, and its flows are notified.
+/// Handles the exit of the postmaster: publishes new facts and notifies the flows.
 pub fn postgres_died(world: &mut World, at: usize) {
     let number = world.hosts[at].polls.sequence.begin();
     publish(world, at, (0, number), None);
@@ -72,7 +72,8 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
     ctx.for_daemon(host.at, takes, DaemonEvent::Polled { round, number, sql });
 }
 
-/// A block is written beside the WAL again and again while PostgreSQL runs, and waits for as long as the disk is stuck.
+/// Simulates the test write next to the WAL, which is repeated while PostgreSQL runs and blocks
+/// while the disk is stuck.
 fn try_disk(host: &mut Host, ctx: &Context) {
     let (now, runs, is_stuck) = (host.local(ctx), host.postgres.runs(), host.data_is_stuck(ctx));
     let Some(daemon) = &mut host.daemon else { return };
@@ -80,7 +81,7 @@ fn try_disk(host: &mut Host, ctx: &Context) {
     daemon.write_waits_since = begun.filter(|_| is_stuck);
 }
 
-/// Remembers a PostgreSQL that accepts writes here without a lease, as the daemon does after each poll.
+/// Records that PostgreSQL accepts writes without a lease, as the daemon does after each poll.
 fn note_writes(host: &mut Host, facts: &Facts) {
     let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return };
     let (cluster, guarded) = (core.cluster(), host.guard.epoch().is_some());
@@ -89,7 +90,8 @@ fn note_writes(host: &mut Host, facts: &Facts) {
     }
 }
 
-/// Publishes the result of a poll, unless a later one has ended before; the rest of the facts is of now.
+/// Publishes the result of a poll, unless a later poll has already finished. The remaining facts
+/// are current.
 fn publish(
     world: &mut World,
     at: usize,
@@ -106,7 +108,7 @@ fn publish(
     try_disk(host, &world.ctx);
     let facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };
     note_writes(host, &facts);
-    // That the view has changed notifies the flows.
+    // The resulting view change notifies the flows.
     let is_idle = consensus::feed(world, at, Input::Local(Box::new(facts)));
     let Some(daemon) = &mut world.hosts[at].daemon else { return false };
     let own = daemon.core.heard().get(&daemon.core.id()).map(|heard| heard.facts.clone());

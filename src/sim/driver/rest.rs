@@ -1,4 +1,4 @@
-//! A simulated node as its REST interface answers: by the same functions, from the same view.
+//! The REST responses of a simulated node, computed by the production functions from the same view.
 use std::sync::LazyLock;
 
 use crate::model::host::Host;
@@ -8,14 +8,15 @@ use surus_pure::patroni::health;
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
-/// The file of a node; nothing of it matters here.
+/// A node's configuration, whose content is irrelevant here.
 pub static CONFIG: LazyLock<Config> = LazyLock::new(|| {
     let text = "scope: s\nname: n0\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
     load("surus.yml".as_ref(), text, &Default::default()).expect("this file is sound")
 });
 
-/// The status code of a health check at this time of the host's clock; `None` without a daemon.
+/// Returns the status code of a health check at `now` on the host's clock, or `None` if no daemon
+/// is running.
 pub fn status(host: &Host, path: &str, now: Millis) -> Option<u16> {
     let core = &host.daemon.as_ref()?.core;
     let (view, local, dynamic) = (core.view(now), LocalView::default(), core.dynamic());

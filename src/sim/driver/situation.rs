@@ -1,4 +1,5 @@
-//! The situation that a simulated node gives its flows: made from its consensus, its server and its guard.
+//! Computes the situation that a simulated node passes to its flows, from its consensus machine,
+//! server and guard.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -15,8 +16,9 @@ use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
 use surus_pure::view::Heard;
 
-/// The values that this node's situation is made of now; `None` without a daemon. One that has just come back is given
-/// the situation at once, as in production: what it does not know yet of its lease, its guard knows.
+/// Returns the current inputs of this node's situation, or `None` if no daemon is running. As in
+/// production, a restarted daemon gets its situation immediately, and its guard supplies what it
+/// does not yet know about its lease.
 pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
     let (local, daemon) = (host.local(ctx), host.daemon.as_ref()?);
     let core = &daemon.core;
@@ -43,8 +45,9 @@ pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
     })
 }
 
-/// False where this node's situation depends on no position in the WAL. A standby compares its own with the leader's
-/// only while it does not stream; a leader compares those of others for a synchronous set and for its successor.
+/// Returns false if this node's situation depends on no WAL position. A standby compares its
+/// position with the leader's only while it is not streaming. A leader compares the other members'
+/// positions to choose a synchronous set or a successor.
 fn positions_count(core: &Consensus, leads: bool, ctx: &Context) -> bool {
     let own = core.heard().get(&core.id()).and_then(|heard| heard.facts.sql.as_ref());
     let streams = own.is_some_and(|sql| sql.streams_on(sql.timeline));
@@ -54,12 +57,13 @@ fn positions_count(core: &Consensus, leads: bool, ctx: &Context) -> bool {
     !goes_on || dynamic.standby_cluster.is_some()
 }
 
-/// The configuration that this node goes by. Before there is a cluster, its founder reads its own file.
+/// Returns the configuration that this node applies. Before the cluster exists, the founder uses
+/// its local configuration file.
 fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic {
     if core.cluster().config.is_some() { core.dynamic() } else { &ctx.first_config }
 }
 
-/// The situation of this node, of which these are the present values.
+/// Returns this node's situation for the current inputs `basis`.
 pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situation {
     let cluster = daemon.core.cluster();
     let heard = basis.heard.iter().map(|(id, known)| (*id, &*known.facts));
@@ -87,12 +91,12 @@ pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situati
     })
 }
 
-/// The wall clock of the simulated world at this real time.
+/// Returns the simulated wall-clock time at this real time.
 pub fn wall_clock(now: Millis) -> Timestamp {
     Timestamp::from_millisecond(now as i64).unwrap_or_default()
 }
 
-/// `create_replica_methods: [tool, basebackup]`.
+/// Returns the methods for `create_replica_methods: [tool, basebackup]`.
 fn tool_first() -> Vec<Method> {
     let method = |name: &str| Method { name: name.to_owned(), keep_data: false, no_leader: false };
     vec![method("tool"), method("basebackup")]
@@ -106,7 +110,8 @@ mod tests {
     use crate::engine::world::World;
     use crate::testing::quiet_cluster;
 
-    /// Else no story would show that a healthy primary is left alone until its lease is confirmed again.
+    /// Otherwise no scenario would show that a healthy primary keeps running until its lease is
+    /// confirmed again.
     #[test]
     fn a_daemon_that_comes_back_goes_by_its_guard_at_once() {
         let (mut world, leader) = quiet_cluster();
@@ -120,7 +125,7 @@ mod tests {
         assert_eq!((situation.epoch(), situation.local.guarded), (None, true));
     }
 
-    /// With each beat the positions of all members are others.
+    /// The positions of all members change with every heartbeat.
     #[test]
     fn a_standby_that_streams_goes_by_no_position() {
         let (mut world, leader) = quiet_cluster();
@@ -131,7 +136,7 @@ mod tests {
             basis(&world.hosts[at], &world.ctx) == before
         };
         assert!(is_same(&mut world, leader) && is_same(&mut world, at));
-        world.ctx.now += 2_000; // nothing has come meanwhile
+        world.ctx.now += 2_000; // no WAL has arrived meanwhile
         is_same(&mut world, at);
         assert!(!is_same(&mut world, at), "it may hold more than its leader");
     }

@@ -1,7 +1,8 @@
-//! The values that a node's situation is made of, as far as they change.
+//! The changing inputs from which a node's situation is computed.
 //!
-//! While they are the same, so is the situation, and it is not made again. The replicated state and the configuration
-//! stand for themselves by the entry up to which they are applied; time counts only where it decides something.
+//! As long as the inputs are the same, the situation is the same and is not recomputed. The applied
+//! index represents the replicated state and the configuration. Time is an input only if a decision
+//! depends on it.
 use jiff::Timestamp;
 
 use surus_pure::cluster::RaftId;
@@ -12,45 +13,47 @@ use surus_pure::node::situation::{OperatorRequests, Situation};
 use surus_pure::postgres::state::PgState;
 use surus_pure::shared::Shared;
 
-/// See [`Sources`](crate::pure::node::situation::Sources), which has most of them under the same names.
+/// The inputs of a situation. [`Sources`](crate::pure::node::situation::Sources) has most of them
+/// under the same names.
 #[derive(Debug, PartialEq)]
 pub struct Basis {
-    /// The index up to which the log is applied.
+    /// The last applied index of the Raft log.
     pub applied: u64,
-    /// Number of our lease while its deadline is ahead.
+    /// The epoch of this node's lease, if its deadline has not passed.
     pub live_epoch: Option<u64>,
-    /// The lease of an armed guard, and whether its deadline is ahead.
+    /// The lease epoch of an armed guard, and whether its deadline is still ahead.
     pub guard: Option<(u64, bool)>,
-    /// Number of the copy in the data directory; 0: it has none.
+    /// The copy ID of the data directory, or 0 if it has none.
     pub copy: CopyId,
-    /// A postmaster of this data directory is alive.
+    /// Whether a postmaster is running in this data directory.
     pub postmaster_alive: bool,
-    /// PostgreSQL runs, and its data directory was removed under it.
+    /// Whether the data directory was removed while PostgreSQL is running.
     pub data_is_gone: bool,
-    /// Somebody else has put a cluster into the data directory since the last inspection.
+    /// Whether someone else has put a cluster into the data directory since the last inspection.
     pub data_is_back: bool,
-    /// This node leads and does not write, and another member could take over.
+    /// Whether this node holds the lease without accepting writes while another member could take
+    /// over.
     pub another_can_lead: bool,
-    /// This node may not know yet what was agreed on while its daemon was away.
+    /// Whether this node may not yet know what was committed while its daemon was down.
     pub is_returning: bool,
-    /// The wall clock, while an order may wait for its time; else `None`.
+    /// The wall-clock time if a scheduled request may be pending; otherwise `None`.
     pub wall_clock: Option<Timestamp>,
-    /// The operator's orders.
+    /// The operator's requests.
     pub requests: OperatorRequests,
-    /// Members whose latest facts are too old to decide by.
+    /// Members whose latest facts are too old to be used for decisions.
     pub silent: Vec<RaftId>,
-    /// Members that this node has no connection to.
+    /// Members to which this node has no connection.
     pub disconnected: Vec<RaftId>,
-    /// The latest facts of each member, by their ids.
+    /// The latest facts of each member, by Raft ID.
     pub heard: Vec<(RaftId, Known)>,
 }
 
-/// The latest facts of a member, as this node's situation is made of them.
+/// A member's latest facts as an input of this node's situation.
 #[derive(Debug)]
 pub struct Known {
     /// The facts.
     pub facts: Shared<Facts>,
-    /// False where the situation depends on no position in the WAL. Each beat brings others.
+    /// Whether the situation depends on WAL positions, which change with every heartbeat.
     pub positions_count: bool,
 }
 
@@ -62,8 +65,8 @@ impl PartialEq for Known {
     }
 }
 
-/// The part of a member's facts on which a situation depends where no position counts. A lag counts from 16 MiB on,
-/// more than any run writes.
+/// The part of a member's facts on which a situation depends if WAL positions are irrelevant. Lag
+/// matters only from 16 MiB on, which is more than any run writes.
 #[derive(PartialEq)]
 struct Standing<'a> {
     name: &'a str,
@@ -74,7 +77,7 @@ struct Standing<'a> {
     sql: Option<Answers<'a>>,
 }
 
-/// The same of the answers of its PostgreSQL.
+/// The corresponding part of the member's SQL facts.
 #[derive(PartialEq)]
 struct Answers<'a> {
     in_recovery: bool,
@@ -108,11 +111,11 @@ impl Standing<'_> {
     }
 }
 
-/// A situation that has moved no flow.
+/// A situation that caused no transition in any flow.
 pub struct Rest {
-    /// Steps of all flows until then.
+    /// The number of steps that all flows had taken at that time.
     pub steps: u64,
-    /// The values that the situation was made of.
+    /// The inputs from which the situation was computed.
     pub basis: Basis,
     /// The situation itself.
     pub situation: Situation,

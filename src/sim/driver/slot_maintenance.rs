@@ -1,7 +1,8 @@
-//! The housekeeping of a node's replication slots, once in `loop_wait`: what `host/node/slots.rs`
-//! does, decided by the same values.
+//! Maintains a node's replication slots once per `loop_wait`, using the same decision code as the
+//! daemon.
 //!
-//! It draws no random number and schedules nothing: a run is the same with and without it.
+//! Maintenance consumes no random numbers and schedules no events, so a run is the same with and
+//! without it.
 use std::collections::BTreeMap;
 
 use super::facts::walsenders;
@@ -17,10 +18,11 @@ use surus_pure::node::slots::Node;
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// The time for which the client of the permanent slots reads, and then is away, in ms.
+/// The period in ms for which the client of the permanent slots alternately reads and is
+/// disconnected.
 const READS_MS: Millis = 15_000;
 
-/// Sees to the slots of this node, if its PostgreSQL answers, and judges what came of it.
+/// Maintains this node's slots if its PostgreSQL responds, and checks the result.
 pub fn keep_slots(world: &mut World, at: usize) {
     let host = &world.hosts[at];
     let works = host.postgres.answers() && !host.postgres.removed && !host.disk.stuck;
@@ -34,7 +36,7 @@ pub fn keep_slots(world: &mut World, at: usize) {
     keep_logical_slots(world, at);
 }
 
-/// One round; the answer is what was wrong with it.
+/// Runs one maintenance round and returns the violation, if any.
 fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option<String> {
     let (now, end) = (host.local(ctx), lsn_of(host.postgres.flushed()));
     let daemon = host.daemon.as_mut()?;
@@ -59,13 +61,13 @@ fn keep(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option
     let rules = rules(&round, &mut daemon.unclaimed);
     kept.idle.iter().chain(&due).for_each(|name| slots.remove(name));
     kept.steps.iter().for_each(|(name, step)| slots.take(name, *step, end));
-    // A checkpoint ends: of the WAL before it only what slots hold is left.
+    // A checkpoint completes, so earlier WAL is retained only by slots.
     slots.redo_lsn = end;
     broken(&rules, slots).map(|what| format!("{}: {what}", host.name))
 }
 
-/// Moves the slots that are in use: by standbys that stream from here, and by the client of the
-/// permanent ones, which reads from the primary and is away for half of the time.
+/// Advances the active slots. They are used by this node's streaming standbys and by the client of
+/// the permanent slots, which reads from the primary half of the time.
 fn note_clients(host: &mut Host, client: &mut Client, ctx: &Context) {
     let streaming = walsenders(&host.postgres, ctx).into_iter();
     let mut has: Vec<(String, Lsn)> =
@@ -93,7 +95,7 @@ mod tests {
     use crate::testing::quiet_cluster;
     use surus_pure::config::Decoding;
 
-    /// `slots` had one of them once; the other one is a tool's.
+    /// One of the slots was once configured in `slots`, and the other belongs to an external tool.
     #[test]
     fn of_unclaimed_logical_slots_only_our_own_are_dropped() {
         let (mut world, leader) = quiet_cluster();

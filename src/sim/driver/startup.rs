@@ -1,4 +1,5 @@
-//! The start of a daemon: it reads its disk, and finds the server and the guard that an earlier life left.
+//! Starts a daemon, which reads its disk and finds the server and guard that an earlier incarnation
+//! left.
 use super::monitor;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
@@ -8,10 +9,11 @@ use surus_pure::cluster::Millis;
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::io::Options;
 
-/// The times after which a daemon finds the guard of an earlier life, in ms.
+/// The possible delays in ms until a daemon finds the guard of an earlier incarnation.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
 
-/// Starts the daemon of a node, unless it runs, has no power or was stopped for longer.
+/// Starts a node's daemon, unless it is already running, the host has no power or the daemon must
+/// stay down.
 pub fn start_daemon(world: &mut World, at: usize) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     if host.daemon.is_some() || !host.powered || host.is_away {

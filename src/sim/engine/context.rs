@@ -1,8 +1,8 @@
-//! What every part of the simulated world is given when something happens: the time, the seed's
-//! randomness, the plan, and the queue of what happens next.
+//! The context that every simulated component receives with an event: the time, the seeded random
+//! generator, the plan and the event queue.
 //!
-//! Real time is in ms since the beginning. One seed decides everything that randomness decides, so
-//! the order in which parts draw numbers and schedule events is part of a run.
+//! Real time is measured in ms since the start of the run. One seed determines all random choices,
+//! so the order in which components generate numbers and schedule events affects the run.
 use std::collections::VecDeque;
 use std::mem::Discriminant;
 
@@ -15,40 +15,41 @@ use crate::plan::Plan;
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Dynamic, PostgresSettings};
 
-/// Lines of the log that are kept for a failure's report.
+/// The number of log lines that are kept for a failure report.
 const LINES_MAX: usize = 400;
 
-/// Time, randomness, plan, queue and log of one run.
+/// The time, random generator, plan, event queue and log of one run.
 pub struct Context {
-    /// Real time since the beginning, in ms.
+    /// Real time since the start of the run, in ms.
     pub now: Millis,
-    /// The run's randomness.
+    /// The run's random generator.
     pub rng: Rng,
-    /// The meaning of the seed: settings and faults.
+    /// The settings and faults that were generated from the seed.
     pub plan: Plan,
-    /// The plan's `config`, which a founder reads before there is a cluster.
+    /// The plan's `config`, which a founder uses before the cluster exists.
     pub first_config: Dynamic,
     /// The settings of every node's PostgreSQL.
     pub settings: PostgresSettings,
-    /// The kind of the fault that began or ended last; `None` before the first.
+    /// The kind of the fault that most recently started or ended, or `None` before the first fault.
     pub last_fault: Option<Discriminant<Fault>>,
     /// True once all faults have ended.
     pub healed: bool,
-    /// Prints every line of the log at once.
+    /// Whether every log line is printed immediately.
     pub verbose: bool,
     /// The hosts that have lost power without closing their connections.
     pub(crate) outages: Outages,
     queue: Queue,
     serial: u64,
     events: u64,
-    /// The present life of each node's daemon; a daemon's start and its end both count.
+    /// The current incarnation of each node's daemon. It is incremented both when a daemon starts
+    /// and when it exits.
     lives: Vec<u64>,
     lines: VecDeque<(Millis, usize, String)>,
     fingerprint: Fingerprint,
 }
 
 impl Context {
-    /// The beginning of a run of this plan.
+    /// Creates the initial context for a run of `plan`.
     pub fn new(plan: Plan) -> Context {
         Context {
             now: 0,
@@ -73,53 +74,54 @@ impl Context {
         }
     }
 
-    /// The time of the next event, in ms; the far future without one.
+    /// Returns the time of the next event in ms, or the maximum time if there is none.
     pub fn next_at(&self) -> Millis {
         self.queue.next_at().unwrap_or(Millis::MAX)
     }
 
-    /// The present life of a node's daemon; another one when there is none.
+    /// Returns the current incarnation of a node's daemon. While no daemon runs, the number matches
+    /// no earlier daemon.
     pub fn life(&self, node: usize) -> u64 {
         self.lives[node]
     }
 
-    /// Events so far.
+    /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// The run so far, as one number.
+    /// Returns a hash of the run so far.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint.0
     }
 
-    /// The last lines of the log, oldest first; at most this many.
+    /// Returns up to `count` of the latest log lines, oldest first.
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         let last = self.lines.iter().skip(self.lines.len().saturating_sub(count));
         last.map(line).collect()
     }
 
-    /// Schedules an event so many ms of real time from now.
+    /// Schedules an event after `ms` milliseconds of real time.
     pub fn after(&mut self, ms: Millis, event: Event) {
         self.queue.push(self.now + ms, event);
     }
 
-    /// Schedules an event on a host so many ms of real time from now.
+    /// Schedules a host event after `ms` milliseconds of real time.
     pub fn on_host(&mut self, node: usize, ms: Millis, what: HostEvent) {
         self.after(ms, Event::Host { node, what });
     }
 
-    /// Schedules an event for the present life of a node's daemon.
+    /// Schedules an event for the current incarnation of a node's daemon.
     pub fn for_daemon(&mut self, node: usize, ms: Millis, what: DaemonEvent) {
         self.after(ms, Event::Daemon { node, life: self.lives[node], what });
     }
 
-    /// The real ms until this clock has gone on by `ms`.
+    /// Returns the real time in ms until `clock` has advanced by `ms`.
     pub fn until_local(&self, clock: Clock, ms: Millis) -> Millis {
         clock.when(clock.at(self.now) + ms).max(self.now) - self.now
     }
 
-    /// Takes the next event from the queue, and goes on to its time.
+    /// Removes the next event from the queue and advances the time to it.
     pub fn next_event(&mut self) -> Option<Event> {
         let (at, event) = self.queue.pop()?;
         self.now = at;
@@ -130,24 +132,25 @@ impl Context {
         Some(event)
     }
 
-    /// Begins the next life of a node's daemon: what was scheduled for the present one is void.
+    /// Starts the next incarnation of a node's daemon, which invalidates the events scheduled for
+    /// the current one.
     pub fn begin_life(&mut self, node: usize) {
         self.lives[node] += 1;
     }
 
-    /// A number that is never used twice.
+    /// Returns a number that is unique within the run.
     pub fn fresh(&mut self) -> u64 {
         self.serial += 1;
         self.serial
     }
 
-    /// Decides whether an operation fails by chance; never once all faults have ended.
+    /// Decides randomly whether an operation fails. No operation fails once all faults have ended.
     pub fn fails(&mut self) -> bool {
         let rate = if self.healed { 0 } else { self.plan.operations_fail };
         self.rng.in_thousand(rate)
     }
 
-    /// Writes one line of the log, which is part of the fingerprint.
+    /// Writes a log line, which also affects the fingerprint.
     pub fn log(&mut self, node: usize, text: &str) {
         self.fingerprint.add_text(text);
         let entry = (self.now, node, text.to_owned());

@@ -1,7 +1,7 @@
-//! What happens next: each event of the queue, and all that follows from it at once.
+//! Dispatches each queued event and handles its immediate consequences.
 //!
-//! An event for a suspended host or a frozen daemon waits in front of it and is delivered, in order, when
-//! that goes on.
+//! Events for a suspended host or a frozen daemon are held back and delivered in order when it
+//! resumes.
 use super::event::{DaemonEvent, Event, HostEvent};
 use super::world::World;
 use crate::check::safety::watchdog_reset;
@@ -14,17 +14,17 @@ use crate::postgres::{commits, postmaster, replication};
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Answer;
 
-/// The time between two checks of all connections, in ms.
+/// The interval between checks of all connections, in ms.
 const CONNECTIONS_MS: u64 = 100;
 
-/// The time that a machine needs to boot after its watchdog has reset it, in ms.
+/// The time that a host needs to boot after a watchdog reset, in ms.
 const BOOT_MS: u64 = 30_000;
 
 impl World {
-    /// The next event; then every promise is checked that it can have broken.
+    /// Handles the next event and then checks every promise that it could have broken.
     ///
     /// # Errors
-    /// The promise that was broken.
+    /// Returns the violation if a promise was broken.
     pub fn step(&mut self) -> Result<(), Violation> {
         let event = self.ctx.next_event().and_then(|event| self.unless_it_waits(event));
         let Some(event) = event else { return Ok(()) };
@@ -35,8 +35,8 @@ impl World {
         per_event::check(self)
     }
 
-    /// Lets an event happen. True where it leaves all as it was that [`every_event::check`] reads: what was found
-    /// then still holds.
+    /// Handles an event. Returns true if nothing changed that [`every_event::check`] reads, so that
+    /// its last result still holds.
     fn happen(&mut self, event: Event) -> bool {
         let moves_only_wal = event.moves_only_wal();
         match event {
@@ -58,7 +58,8 @@ impl World {
         moves_only_wal
     }
 
-    /// The event, if it can happen now: it may be void, or wait for its host, its daemon or their disk.
+    /// Returns the event if it can be handled now. Obsolete events are dropped, and events for a
+    /// stalled host, daemon or disk are deferred.
     fn unless_it_waits(&mut self, event: Event) -> Option<Event> {
         match &event {
             Event::Host { node, .. } if self.network.is_asleep(*node) => {
@@ -82,7 +83,7 @@ impl World {
     }
 }
 
-/// A watchdog device resets its machine, unless it was fed meanwhile.
+/// Resets the host if its watchdog device has expired without being fed.
 fn watch(world: &mut World, node: usize) {
     let (host, ctx) = (&mut world.hosts[node], &mut world.ctx);
     let is_over = host.guard.watchdog.as_mut().is_some_and(|device| device.is_over(ctx));
@@ -94,7 +95,7 @@ fn watch(world: &mut World, node: usize) {
     }
 }
 
-/// As [`World::happen`].
+/// Handles a daemon event. The result is the same as for [`World::happen`].
 fn happen_to_daemon(world: &mut World, node: usize, what: DaemonEvent) -> bool {
     match what {
         DaemonEvent::Tick => {
@@ -163,13 +164,14 @@ mod tests {
     use crate::testing::quiet_cluster;
     use surus_pure::cluster::state::ClusterState;
 
-    /// All that the checks of every event read, as far as an event for a daemon can change it.
+    /// Returns everything that the per-event checks read and that a daemon event can change.
     fn judged(world: &World) -> Vec<(Option<ClusterState>, String)> {
         let names_others = world.hosts.iter().any(|host| host.postgres.is_made_by_hand());
         world.hosts.iter().map(|host| judged_of(host, names_others)).collect()
     }
 
-    /// The same of one host. Facts of others count where it has to name one.
+    /// Returns the checked state of one host. Other nodes' facts are included only if the host has
+    /// to report a second primary.
     fn judged_of(host: &Host, names_others: bool) -> (Option<ClusterState>, String) {
         let core = host.daemon.as_ref().map(|daemon| &daemon.core);
         let hears = core.filter(|_| names_others);
@@ -194,7 +196,7 @@ mod tests {
         (core.map(|core| core.cluster().clone()), text)
     }
 
-    /// Else the checks would overlook what it has changed. In these seeds clients write little.
+    /// Otherwise the checks would miss the event's changes. Clients write little in these seeds.
     #[test]
     fn events_that_are_not_judged_have_changed_nothing() {
         for seed in [11, 20] {
@@ -217,7 +219,7 @@ mod tests {
         }
     }
 
-    /// Every node that hears of it has to name it.
+    /// Every node that learns of the second primary has to report it.
     #[test]
     fn facts_are_judged_beside_a_primary_that_was_made_by_hand() {
         let (mut world, leader) = quiet_cluster();
@@ -228,7 +230,7 @@ mod tests {
         assert!(!monitor::poll_at_once(&mut world, at, 0));
     }
 
-    /// The flows are notified of each renewal of the lease, and of each beat.
+    /// The flows are notified of every lease renewal and every heartbeat.
     #[test]
     fn a_situation_is_not_made_again_of_the_same_values() {
         let (mut world, leader) = quiet_cluster();

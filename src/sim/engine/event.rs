@@ -1,85 +1,86 @@
-//! Events: everything that can happen at one instant, as values in the queue.
+//! The events in the simulator's queue, each of which happens at one instant.
 //!
-//! An event for a daemon carries the daemon's *life*: messages, timers and results that were meant for
-//! an earlier process are void. An event on a host waits while the whole host is suspended.
+//! A daemon event carries the daemon's *incarnation*, so that messages, timers and results for an
+//! earlier process are dropped. A host event is deferred while the host is suspended.
 use crate::fault::Fault;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::consensus::io::Input;
 
-/// One thing that happens, and where.
+/// An event and its target.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// It reaches one life of a node's daemon, or nothing.
+    /// An event for one incarnation of a node's daemon. It is dropped if that incarnation has
+    /// ended.
     Daemon { node: usize, life: u64, what: DaemonEvent },
-    /// It happens on a host, with or without a daemon.
+    /// An event on a host, which does not require a daemon.
     Host { node: usize, what: HostEvent },
-    /// Connections are made where they can stand, and ended where they cannot.
+    /// Connections are established between reachable nodes and closed between unreachable ones.
     Connections,
     /// The clients write.
     Client,
-    /// The watchdog device of a host has counted for a while, whatever else stands still there.
+    /// A host's watchdog timer fires, even if the rest of the host is stalled.
     Watchdog { node: usize },
-    /// A fault begins or ends.
+    /// A fault starts or ends.
     Fault(Box<Fault>),
     /// The clients of the other site write.
     RemoteWrites,
-    /// The other site stopped writing, and this one takes over.
+    /// The other site has stopped writing, and this site takes over.
     HandOver,
     /// All faults end now.
     Heal,
-    /// The operator checks for what only a person may decide.
+    /// The operator looks for conditions that require a manual decision.
     OperatorChecks,
 }
 
 /// An event for a daemon.
 #[derive(Clone, Debug)]
 pub enum DaemonEvent {
-    /// The consensus counts its time.
+    /// A timer tick for the consensus machine.
     Tick,
-    /// An input for the consensus: a peer's message, or a write that is durable now.
+    /// An input for the consensus machine: a peer's message or a completed durable write.
     Input(Box<Input>),
     /// The next regular poll of PostgreSQL.
     Observe,
-    /// A poll that the arbiter wants, or that a finished operation causes (round 0).
+    /// A poll that the arbiter requested or, with round 0, that a finished operation triggered.
     Fresh { round: u64 },
-    /// The result of a poll; `None` when PostgreSQL did not answer.
+    /// The result of a poll; `sql` is `None` if PostgreSQL did not respond.
     Polled { round: u64, number: u64, sql: Box<Option<SqlFacts>> },
-    /// The flows are given the situation.
+    /// The situation is delivered to the flows.
     Notify,
-    /// The HA cycle.
+    /// An HA loop iteration.
     LoopWait,
-    /// The daemon finds the guard that an earlier life left armed.
+    /// The daemon finds a guard that an earlier incarnation left armed.
     GuardFound,
-    /// The end of the postmaster is noticed.
+    /// The daemon notices that the postmaster has exited.
     PostgresDied,
-    /// An operation is continued.
+    /// An operation is polled.
     Work { serial: u64, token: u64 },
-    /// A delay of a state is over.
+    /// A state's delay expires.
     Wake { serial: u64, visit: u64, delay: usize },
-    /// An operation that was cancelled reports all the same.
+    /// A canceled operation still reports a result.
     Late { serial: u64, visit: u64 },
 }
 
 /// An event on a host.
 #[derive(Clone, Debug)]
 pub enum HostEvent {
-    /// The daemon is started, if it may run and does not.
+    /// The daemon is started if it may run and is not running.
     StartDaemon,
-    /// The oldest write of the Raft log becomes durable, if this is still the same boot.
+    /// The oldest pending Raft log write becomes durable, unless the host has rebooted.
     Flush { boot: u64 },
-    /// The guard's timer.
+    /// The guard's timer fires.
     GuardWake { guard: u64 },
-    /// The guard's kill has succeeded.
+    /// The guard has killed PostgreSQL.
     GuardKill { guard: u64 },
-    /// A postmaster is done with its start.
+    /// A postmaster has finished starting.
     PgReady { generation: u64 },
     /// A promotion is complete.
     PgPromoted { generation: u64 },
-    /// The last process of a server ends.
+    /// The last process of a server exits.
     PgStopped { generation: u64, clean: bool },
-    /// The checkpointer has read which synchronous standbys are named.
+    /// The checkpointer has read synchronous_standby_names.
     NamesInForce { generation: u64 },
-    /// The primary has flushed its own WAL.
+    /// The primary has flushed its WAL.
     WalFlush { generation: u64 },
     /// A standby receives WAL.
     Stream,
@@ -88,7 +89,8 @@ pub enum HostEvent {
 }
 
 impl DaemonEvent {
-    /// True for the events that wait for a stuck disk: flows need their journal, the consensus does not wait.
+    /// Returns true for events that a stuck disk blocks. Flows need their journal, whereas the
+    /// consensus machine does not wait for the disk.
     pub fn is_for_flows(&self) -> bool {
         matches!(
             self,
@@ -100,7 +102,7 @@ impl DaemonEvent {
         )
     }
 
-    /// Its kind and one detail, for the run's fingerprint.
+    /// Returns the event's kind and one detail, for the run's fingerprint.
     fn mark(&self, life: u64) -> (u8, u64) {
         match self {
             DaemonEvent::Tick => (2, 0),
@@ -120,7 +122,7 @@ impl DaemonEvent {
 }
 
 impl HostEvent {
-    /// Its kind and one detail, for the run's fingerprint.
+    /// Returns the event's kind and one detail, for the run's fingerprint.
     fn mark(&self) -> (u8, u64) {
         match self {
             HostEvent::StartDaemon => (1, 0),
@@ -139,7 +141,8 @@ impl HostEvent {
 }
 
 impl Event {
-    /// True where nothing that is judged at any instant can change: only WAL moves, and what clients know of it.
+    /// Returns true if the event cannot affect the per-event checks, because it changes only the
+    /// WAL and what clients know about it.
     pub fn moves_only_wal(&self) -> bool {
         use HostEvent::{Ack, Stream, WalFlush};
         match self {
@@ -148,7 +151,7 @@ impl Event {
         }
     }
 
-    /// Its part of the run's fingerprint: kind, node, one detail.
+    /// Returns the event's contribution to the run's fingerprint: kind, node and one detail.
     pub fn mark(&self) -> (u8, u64, u64) {
         match self {
             Event::Daemon { node, life, what } => {

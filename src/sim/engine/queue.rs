@@ -1,30 +1,30 @@
-//! The queue of what happens next: by time, and at one time in the order in which it was scheduled.
+//! The event queue, ordered by time and, for equal times, by scheduling order.
 //!
-//! Most events are due within a second. They stand in a row for each ms, where nothing has to be sorted; a heap
-//! has the later ones until their time comes near.
+//! Most events are due within a second. They are stored in one bucket per ms, which needs no
+//! sorting. A heap holds later events until they are close enough for a bucket.
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::event::Event;
 use surus_pure::cluster::Millis;
 
-/// Rows, each for one ms from the present on.
+/// The number of buckets, each for one ms starting at the current time.
 const ROWS: usize = 1024;
 
-/// The place behind the last one of a row.
+/// The slot index that marks the end of a bucket's list.
 const END: usize = usize::MAX;
 
-/// Events that are to happen.
+/// The pending events.
 pub struct Queue {
-    /// The time of the event that was taken last, in ms.
+    /// The time of the most recently removed event, in ms.
     now: Millis,
-    /// The first and the last place of each row that is not empty.
+    /// The first and last slot of each nonempty bucket.
     rows: Vec<(usize, usize)>,
-    /// One bit for each row; set: it is not empty.
+    /// One bit per bucket, which is set if the bucket is not empty.
     filled: [u64; ROWS / 64],
-    /// Time, number and place of each event behind the rows.
+    /// The time, sequence number and slot of each event beyond the buckets.
     later: BinaryHeap<Reverse<(Millis, u64, usize)>>,
-    /// Each event, and the place of the next one in its row.
+    /// The slots, each with an event and the index of the next slot in its bucket.
     places: Vec<(Option<Event>, usize)>,
     free: Vec<usize>,
     scheduled: u64,
@@ -45,7 +45,7 @@ impl Default for Queue {
 }
 
 impl Queue {
-    /// Adds an event that happens at this real time, in ms.
+    /// Adds an event at this real time, in ms.
     pub fn push(&mut self, at: Millis, event: Event) {
         let place = self.free.pop().unwrap_or(self.places.len());
         match self.places.get_mut(place) {
@@ -59,7 +59,7 @@ impl Queue {
         self.later.push(Reverse((at, self.scheduled, place)));
     }
 
-    /// The time of the next event; `None` without one.
+    /// Returns the time of the next event, or `None` if the queue is empty.
     pub fn next_at(&self) -> Option<Millis> {
         let from = self.now as usize % ROWS;
         let ahead = |row: usize| self.now + ((row + ROWS - from) % ROWS) as Millis;
@@ -67,7 +67,7 @@ impl Queue {
         self.next_row(from).map(ahead).or_else(later)
     }
 
-    /// Takes the next event, with its time.
+    /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(Millis, Event)> {
         self.now = self.next_at()?;
         self.bring_near();
@@ -82,7 +82,7 @@ impl Queue {
         event.take().map(|event| (self.now, event))
     }
 
-    /// The first row that is not empty, from this one on and round.
+    /// Returns the first nonempty bucket, starting at `from` and wrapping around.
     fn next_row(&self, from: usize) -> Option<usize> {
         let (word, words) = (from / 64, self.filled.len());
         let row = |word: usize, bits: u64| word * 64 + bits.trailing_zeros() as usize;
@@ -94,7 +94,8 @@ impl Queue {
         others.find(|at| self.filled[*at] != 0).map(|at| row(at, self.filled[at]))
     }
 
-    /// Puts the events into their rows for which there is one now: before any that is scheduled from now on.
+    /// Moves events from the heap into their buckets once they are in range, ahead of any event
+    /// that is scheduled later.
     fn bring_near(&mut self) {
         while let Some(Reverse((at, _, place))) = self.later.peek().copied() {
             if at >= self.now + ROWS as Millis {
@@ -140,7 +141,8 @@ mod tests {
         assert!(queue.pop().is_none() && queue.next_at().is_none());
     }
 
-    /// Some are far behind the rows when they are scheduled, and meet there others that are not.
+    /// Some events start in the heap and later share a bucket with events that were scheduled
+    /// directly into it.
     #[test]
     fn near_and_far_events_come_in_one_order() {
         let (mut queue, mut rng) = (Queue::default(), Rng::new(3));

@@ -1,50 +1,51 @@
-//! Randomness and clocks as values: a generator from a seed, and clocks that do not quite agree.
+//! A seeded random generator, and clocks that drift from real time.
 use surus_pure::cluster::Millis;
 use surus_pure::random;
 
-/// A stream of randomness; the same seed gives the same stream.
+/// A pseudorandom generator. The same seed always produces the same sequence.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The stream of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Rng {
         Rng(seed ^ 0x5EED_0F5A_11AD_0001)
     }
 
-    /// Any number.
+    /// Returns a random number.
     pub fn any(&mut self) -> u64 {
         random::next(&mut self.0)
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.any() % (high - low + 1)
     }
 
-    /// An index into a list of this length.
+    /// Returns a random index into a list of this length.
     pub fn below(&mut self, length: usize) -> usize {
         (self.any() % length as u64) as usize
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with a probability of `times` per thousand.
     pub fn in_thousand(&mut self, times: u64) -> bool {
         self.any() % 1000 < times
     }
 }
 
-/// A run as one number, which grows with everything that happens: two runs that differ have different ones.
+/// A running hash of everything that happens in a run, so that different runs have different
+/// fingerprints.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fingerprint(pub u64);
 
 impl Fingerprint {
-    /// Takes a number in.
+    /// Mixes a number into the hash.
     pub fn add(&mut self, number: u64) {
         let mixed = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.0 = mixed ^ mixed >> 32;
     }
 
-    /// Takes a text in, eight bytes at a time.
+    /// Mixes a text into the hash, eight bytes at a time.
     pub fn add_text(&mut self, text: &str) {
         let word = |bytes: &[u8]| bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
         text.as_bytes().chunks(8).for_each(|bytes| self.add(word(bytes)));
@@ -52,26 +53,27 @@ impl Fingerprint {
     }
 }
 
-/// One host's CLOCK_BOOTTIME against real time: an offset and a rate.
+/// A host's CLOCK_BOOTTIME, defined by an offset and a rate relative to real time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// The time that it shows at the beginning, in ms.
+    /// The clock's reading at the start of the run, in ms.
     pub offset: Millis,
-    /// Parts per million by which it runs fast (or slow).
+    /// The drift in parts per million; positive if the clock runs fast.
     pub ppm: i64,
 }
 
-/// Two clocks differ in rate by at most this much in all: just under the 1 % that is promised.
+/// The maximum drift of one clock. Two clocks then differ in rate by just under the 1% that Surus
+/// tolerates.
 pub const PPM_MAX: i64 = 4900;
 
 impl Clock {
-    /// The time that it shows at this real time, in ms.
+    /// Returns the clock's reading at this real time, in ms.
     pub fn at(&self, real: Millis) -> Millis {
         let drift = real.cast_signed() * self.ppm / 1_000_000;
         (self.offset + real).checked_add_signed(drift).expect("a clock starts well above its drift")
     }
 
-    /// The first real time at which it shows at least this.
+    /// Returns the first real time at which the clock reads at least `shown`.
     pub fn when(&self, shown: Millis) -> Millis {
         let rate = 1_000_000_u64.saturating_add_signed(self.ppm);
         let mut real = shown.saturating_sub(self.offset) * 1_000_000 / rate;

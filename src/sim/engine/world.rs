@@ -1,8 +1,9 @@
-//! The simulated world: all parts side by side, and the [context](Context) that they share.
+//! The complete simulation state: all components and the [context](Context) that they share.
 //!
-//! It knows what there is, and not what happens to it. A function that concerns one part, or one host, is
-//! given that and the context. Where hosts, network, other site and clients meet, it is given the world;
-//! a check reads the world, and changes nothing.
+//! This module holds the state but does not change it in response to events. A function that
+//! concerns one component or host receives only that and the context. A function that involves
+//! hosts, network, remote site and clients together receives the entire [`World`]. Checks read the
+//! state and do not change it.
 use super::context::Context;
 use super::event::{Event, HostEvent};
 use crate::check::Checks;
@@ -18,35 +19,35 @@ use surus_pure::cluster::Millis;
 use surus_pure::consensus::Consensus;
 use surus_pure::replay::history::Transition;
 
-/// The time between two transactions of the other site's clients, in ms.
+/// The interval between two transactions of the other site's clients, in ms.
 pub const REMOTE_WRITE_MS: Millis = 150;
 
-/// One simulated cluster, and everything around it.
+/// One simulated cluster and its environment.
 pub struct World {
-    /// Time, randomness, plan and queue.
+    /// The time, random generator, plan and event queue.
     pub ctx: Context,
-    /// The hosts, by the numbers of their nodes.
+    /// The hosts, by node number.
     pub hosts: Vec<Host>,
-    /// The network between them.
+    /// The network between the hosts.
     pub network: Network,
     /// The site that a standby cluster follows.
     pub remote: RemoteSite,
     /// The clients.
     pub client: Client,
-    /// The memory of the checks.
+    /// The state of the checks.
     pub checks: Checks,
-    /// Every transition of every flow, where it is kept ([`World::keep_history`]).
+    /// Every transition of every flow, if recording is enabled ([`World::keep_history`]).
     pub history: Vec<Transition>,
 }
 
-/// The consensus of the node that has applied most.
+/// Returns the consensus machine of the node with the highest applied index.
 pub fn newest(hosts: &[Host]) -> Option<&Consensus> {
     let cores = hosts.iter().filter_map(|host| host.daemon.as_ref()).map(|daemon| &daemon.core);
     cores.max_by_key(|core| core.cluster().applied)
 }
 
 impl World {
-    /// The world before anything happens; the queue holds the first events and all faults.
+    /// Creates the initial state, with the first events and all faults in the queue.
     pub fn new(plan: Plan) -> World {
         let mut ctx = Context::new(plan);
         let (plan, rng) = (&ctx.plan, &mut ctx.rng);
@@ -79,12 +80,12 @@ impl World {
         }
     }
 
-    /// The present real time, in ms.
+    /// Returns the current real time in ms.
     pub fn now(&self) -> Millis {
         self.ctx.now
     }
 
-    /// The node that leads the Raft group, or believes so.
+    /// Returns a node that considers itself the Raft leader.
     pub fn arbiter(&self) -> Option<usize> {
         self.hosts.iter().position(|host| {
             let group = host.daemon.as_ref().and_then(|daemon| daemon.core.group());
@@ -92,54 +93,57 @@ impl World {
         })
     }
 
-    /// The node that holds the lease, as the node that has applied most knows it.
+    /// Returns the lease holder according to the node with the highest applied index.
     pub fn holder(&self) -> Option<usize> {
         let lease = newest(&self.hosts)?.cluster().lease.as_ref()?;
         self.hosts.iter().position(|host| host.raft_id == lease.holder)
     }
 
-    /// The node to which clients can write; a primary that a person has made is not meant.
+    /// Returns the node to which clients can write, excluding manually promoted primaries.
     pub fn leader(&self) -> Option<usize> {
         let leads = |host: &Host| host.postgres.takes_writes() && !host.postgres.is_made_by_hand();
         self.hosts.iter().position(leads)
     }
 
-    /// True when the data there is this cluster's; a foreign server does not matter to the promises.
+    /// Returns true if the host's data belongs to this cluster. The promises do not cover foreign
+    /// servers.
     pub fn is_of_this_cluster(&self, host: &Host) -> bool {
         let own = host.postgres.cluster().map(|cluster| cluster.system_identifier);
         self.checks.identity.is_none_or(|known| own == Some(known))
     }
 
-    /// True when a server there is this cluster's; one that ran before Surus is, when it has been adopted.
+    /// Returns true if the host's server belongs to this cluster. A server that predates Surus
+    /// belongs to it only after adoption.
     pub fn runs_this_cluster(&self, host: &Host) -> bool {
         let unmanaged = host.postgres.server.as_ref().is_some_and(|server| server.unmanaged);
         self.is_of_this_cluster(host) && (self.checks.identity.is_some() || !unmanaged)
     }
 
-    /// True when its PostgreSQL can commit now. Not of a suspended machine that is just going on, nor of a primary
-    /// that a person has made.
+    /// Returns true if the host's PostgreSQL can commit now. This excludes a host that is just
+    /// resuming from suspension and a manually promoted primary.
     pub fn may_commit(&self, host: &Host) -> bool {
         let writes = host.postgres.is_writable() && !host.postgres.is_made_by_hand();
         let awake = !self.network.is_asleep(host.at) && self.ctx.now >= host.guard.waking_until;
         writes && awake && self.runs_this_cluster(host)
     }
 
-    /// The first thing that is still missing; nothing when the cluster is writable and all replicas stream.
+    /// Returns the first reason why the cluster is unhealthy, or `None` if it is writable and all
+    /// replicas stream.
     pub fn missing(&self) -> Option<String> {
         recovery::missing(&self.hosts, self.ctx.now).map(|missing| missing.to_string())
     }
 
-    /// True when nothing is missing; cheap enough for every event.
+    /// Returns true if the cluster is healthy. This check is cheap enough to run after every event.
     pub fn is_well(&self) -> bool {
         recovery::missing(&self.hosts, self.ctx.now).is_none()
     }
 
-    /// The position of every part, for the report of a failure.
+    /// Describes the state of every component, for a failure report.
     pub fn standing(&self) -> String {
         self.hosts.iter().map(|host| format!("  {}: {}\n", host.name, standing(host))).collect()
     }
 
-    /// One node's flows, with what they may change besides.
+    /// Returns the driver for one node's flows.
     pub fn flows(&mut self, at: usize) -> FlowDriver<'_> {
         FlowDriver {
             host: &mut self.hosts[at],
@@ -149,12 +153,12 @@ impl World {
         }
     }
 
-    /// Keeps every transition from now on.
+    /// Enables the recording of all further transitions.
     pub fn keep_history(&mut self) {
         self.hosts.iter_mut().for_each(|host| host.disk.recorded = Some(Vec::new()));
     }
 
-    /// Takes over the transitions that the journals have recorded since the last time.
+    /// Moves the transitions that the journals have recorded since the last call into the history.
     pub fn note_transitions(&mut self) {
         for host in &mut self.hosts {
             let Some(recorded) = &mut host.disk.recorded else { return };

@@ -1,5 +1,5 @@
-//! Faults: everything that can befall hosts, processes, disks, the network and the other site, and
-//! what an operator may ask for, as values.
+//! The faults that can be injected into hosts, processes, disks, the network and the other site,
+//! and the actions that an operator can take.
 use serde::{Deserialize, Serialize};
 
 use super::model::disk::JournalFate;
@@ -14,133 +14,139 @@ mod text;
 pub use tag::Tag;
 pub use target::Target;
 
-/// One fault, under the name that scenario files use. Times are in ms of real time; what lasts for a
-/// time is followed by the fault that ends it.
+/// One fault, named as in scenario files. Times are in ms of real time. A fault with a duration is
+/// followed by another fault that ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 // The aliases are the names of Surus 0.1.0. rustfmt would spread each variant over several lines.
 #[rustfmt::skip]
 pub enum Fault {
-    /// kill -9 of the daemon, and a new one after a while.
+    /// The daemon is killed with SIGKILL and restarted later.
     KillDaemon { #[serde(alias = "whom")] target: Target, back_ms: Millis },
-    /// SIGSTOP, and SIGCONT after a while.
+    /// The daemon receives SIGSTOP, and SIGCONT later.
     Freeze { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// SIGCONT.
+    /// The daemon receives SIGCONT.
     Thaw { node: usize },
-    /// The host has no power.
+    /// The host loses power.
     PowerCut { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The host has power again.
+    /// Power is restored to the host.
     PowerBack { node: usize },
-    /// PostgreSQL dies.
+    /// PostgreSQL is killed.
     KillPostgres { #[serde(alias = "whom")] target: Target },
-    /// Nothing gets from the one to the other.
+    /// All messages from `from` to `to` are dropped.
     CutOneWay { from: usize, to: usize, ms: Millis },
-    /// Nothing gets to the host or from it.
+    /// All messages to and from the host are dropped.
     Isolate { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// Every link of the host works again.
+    /// All links of the host are restored.
     MendNode { node: usize },
-    /// Writes wait.
+    /// Disk writes block.
     StickDisk { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// Writes go on.
+    /// Disk writes resume.
     Unstick { node: usize },
-    /// The next record of the journal meets this.
+    /// The next journal write has the given fate.
     Journal { #[serde(alias = "whom")] target: Target, fate: JournalFate },
-    /// The operator asks for a switchover.
+    /// The operator requests a switchover.
     Switchover,
-    /// The operator orders a switchover to this member so much later (0: at once), or a failover.
+    /// The operator requests a failover to this member, or a switchover after `in_ms` (0 means
+    /// immediately).
     Order { target: Target, failover: bool, in_ms: Millis },
     /// The operator changes settings.
     Patch(Settings),
-    /// The operator writes another tag into a node's file, which is read again.
+    /// The operator changes the tag in a node's configuration file and reloads it.
     Tag { target: Target, tag: Tag },
-    /// The operator pauses the cluster, and resumes after a while.
+    /// The operator pauses the cluster and resumes it later.
     Pause { ms: Millis },
-    /// The operator resumes, until it is done.
+    /// The operator resumes the cluster, retrying until it succeeds.
     Resume,
-    /// The operator promotes a standby by hand (`pg_ctl promote`), in a pause alone. Where the target leads, the next
-    /// node is meant.
+    /// The operator promotes a standby manually (`pg_ctl promote`), which happens only during a
+    /// pause. If the target is the leader, the next node is promoted instead.
     PromoteByHand { target: Target },
-    /// The operator starts PostgreSQL by hand (`pg_ctl start`), as what it was, in a pause in which it has ended.
+    /// The operator manually starts (`pg_ctl start`) a PostgreSQL that exited during the pause, in
+    /// its previous role.
     StartByHand { target: Target },
-    /// The operator ends PostgreSQL on the leader, says that it is down, and orders a failover to this member in the
-    /// pause; a scenario's, never drawn.
+    /// During a pause, the operator stops PostgreSQL on the leader, declares the leader down and
+    /// requests a failover to this member. Only scenario files use this fault.
     ReplaceLeader { target: Target },
-    /// The operator stops the daemon, and starts it again after a while.
+    /// The operator stops the daemon and starts it again later.
     Stop { #[serde(alias = "whom")] target: Target, ms: Millis },
     /// The operator starts the daemon.
     Start { node: usize },
-    /// The other site does not answer.
+    /// The other site is unreachable.
     RemoteDown { ms: Millis },
-    /// Another cluster answers under the other site's address.
+    /// A different cluster responds at the other site's address.
     RemoteReplaced { ms: Millis },
-    /// The other site answers again.
+    /// The other site is reachable again.
     RemoteBack,
-    /// Standbys receive nothing for a while; all else goes on.
+    /// Standbys receive no WAL for a while; everything else continues.
     StallStreams { ms: Millis },
-    /// The section `standby_cluster` is taken out by a slip, and put back.
+    /// The `standby_cluster` section is removed by mistake and restored later.
     SectionSlips { ms: Millis },
-    /// The section is put back.
+    /// The `standby_cluster` section is restored.
     SectionBack,
-    /// The two sites change places, and back after a while.
+    /// The two sites swap roles, and swap back later.
     SitesChange { ms: Millis },
-    /// The data directory is gone, and PostgreSQL with it; a scenario's, never drawn: it takes what
-    /// was acknowledged with it, unless another copy has it.
+    /// The data directory is lost and PostgreSQL dies. Only scenario files use this fault, because
+    /// it loses acknowledged commits unless another copy has them.
     LoseData { #[serde(alias = "whom")] target: Target },
-    /// PostgreSQL dies, and its data directory is moved away for a while; a scenario's, never drawn.
+    /// PostgreSQL dies, and its data directory is moved away for a while. Only scenario files use
+    /// this fault.
     MoveData { target: Target, ms: Millis },
-    /// It is put back, unless something else lies there by now.
+    /// The data directory is moved back, unless other data has replaced it.
     PutDataBack { node: usize },
-    /// The operator asks for a new copy.
+    /// The operator requests a reinitialization.
     Reinitialize { #[serde(alias = "whom")] target: Target },
-    /// The operator cancels the copy that is being made.
+    /// The operator cancels the running replica build.
     CancelBuild { #[serde(alias = "whom")] target: Target },
-    /// The operator asks for a restart of PostgreSQL.
+    /// The operator requests a restart of PostgreSQL.
     Restart { #[serde(alias = "whom")] target: Target },
-    /// Another program takes PostgreSQL's port as soon as that is free: no start succeeds. A scenario's,
-    /// never drawn.
+    /// Another process takes PostgreSQL's port as soon as it is free, so every start fails. Only
+    /// scenario files use this fault.
     TakePort { target: Target, ms: Millis },
-    /// Replay is late: a standby that is started meanwhile shows only a part of what it holds, and streams nothing.
-    /// A scenario's, never drawn.
+    /// Replay is delayed: a standby that starts in this period reports only part of its WAL and
+    /// does not stream. Only scenario files use this fault.
     DelayReplay { target: Target, ms: Millis },
-    /// The next operations that the node begins fail at once, whatever they are.
+    /// The next `count` operations that the node starts fail immediately.
     #[serde(alias = "fail_deeds")]
     FailOperations { #[serde(alias = "whom")] target: Target, count: u64 },
-    /// The next operations that the node begins hang, for up to a minute and a half.
+    /// The next `count` operations that the node starts hang for up to 90 seconds.
     #[serde(alias = "hang_deeds")]
     HangOperations { #[serde(alias = "whom")] target: Target, count: u64 },
-    /// The files are removed under a server that runs: it goes on for a while, on nothing.
+    /// The data directory is removed under a running server, which keeps running for a while.
     RemoveData { #[serde(alias = "whom")] target: Target },
-    /// The whole host is suspended.
+    /// The entire host is suspended.
     Sleep { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The suspended host goes on.
+    /// The suspended host resumes.
     Wake { node: usize },
-    /// The state directory is lost: Raft log, founding record, journal. The daemon is back after a while.
+    /// The state directory is lost, including the Raft log, the cluster formation record and the
+    /// journal. The daemon restarts later.
     WipeState { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// Another machine takes the host's place, with neither state nor data.
+    /// The host is replaced by a new one without state or data.
     Replace { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The host is lost for good, and the operator removes the member; much later there is another
-    /// machine under its name, with neither state nor data. A scenario's, never drawn.
+    /// The host is lost permanently, and the operator removes the member. Much later a new host
+    /// without state or data joins under the same name. Only scenario files use this fault.
     RemoveMember { target: Target, ms: Millis },
-    /// The operator has the member removed, until it is.
+    /// The operator requests the member's removal, retrying until it succeeds.
     OrderRemoval { by: usize, id: u64 },
-    /// Another cluster's data lies in the data directory, and may run there.
+    /// The data directory contains a foreign cluster, which may be running.
     Stranger { #[serde(alias = "whom")] target: Target, runs: bool },
-    /// The other site is promoted by a mistake while this one leads.
+    /// The other site is promoted by mistake while this site is the primary.
     BothSitesWrite,
-    /// The host is switched on for the first time so late; at the beginning of a story.
+    /// The host is first powered on after `ms`. This fault occurs at the start of a scenario.
     ComesLate { node: usize, ms: Millis },
-    /// The operator has a member removed that runs on, as a node in other hands does. Later its state directory is moved
-    /// aside, and `ms` after that it joins anew. Drawn only where it is asked for.
+    /// The operator removes a member that keeps running, as a node outside the operator's control
+    /// would. Later its state directory is moved aside, and `ms` after that it joins again.
+    /// Generated only on request.
     RemoveAlive { target: Target, ms: Millis },
-    /// The daemon gets another Raft address, at which the others do not find it by themselves. Drawn only where it is
-    /// asked for.
+    /// The daemon gets a new Raft address, which the other members cannot discover automatically.
+    /// Generated only on request.
     MoveNode { target: Target },
-    /// The operator tells the others where the member is now, until the log has it.
+    /// The operator gives the other members the new address, retrying until the Raft log records
+    /// it.
     MemberMoved { node: usize },
 }
 
 impl Fault {
-    /// Its name in scenario files.
+    /// Returns the fault's name in scenario files.
     pub fn kind(&self) -> String {
         match serde_json::to_value(self) {
             Ok(serde_json::Value::Object(fields)) => fields.keys().cloned().collect(),
@@ -149,12 +155,12 @@ impl Fault {
         }
     }
 
-    /// True when its kind is among these, or none is named.
+    /// Returns true if the fault's kind is in `kinds` or `kinds` is empty.
     pub fn is_one_of(&self, kinds: &[String]) -> bool {
         kinds.is_empty() || kinds.contains(&self.kind())
     }
 
-    /// The nodes that it names by their number.
+    /// Returns the nodes that the fault refers to by number.
     pub fn numbers(&self) -> Vec<usize> {
         let fields = serde_json::to_value(self).unwrap_or_default();
         let fields = fields.as_object().and_then(|kinds| kinds.values().next()?.as_object());

@@ -1,11 +1,11 @@
-//! Single faults from randomness.
+//! Generates individual random faults.
 use super::{Fault, Tag, Target};
 use crate::engine::rng::Rng;
 use crate::model::disk::JournalFate;
 use crate::plan::config_changes::Settings;
 use surus_pure::cluster::Millis;
 
-/// One fault of these kinds, of any kind where none is named.
+/// Generates a fault of one of these kinds, or of any kind if none is given.
 pub fn draw_of(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
     loop {
         let fault = draw(rng, nodes, ttl_ms);
@@ -15,7 +15,7 @@ pub fn draw_of(kinds: &[String], rng: &mut Rng, nodes: usize, ttl_ms: Millis) ->
     }
 }
 
-/// The kinds that [`draw`] gives; the other site's faults are drawn elsewhere.
+/// The kinds that [`draw`] generates. Faults of the other site are generated elsewhere.
 pub const DRAWN: [&str; 11] = [
     "kill_daemon",
     "freeze",
@@ -30,8 +30,8 @@ pub const DRAWN: [&str; 11] = [
     "reinitialize",
 ];
 
-/// The kinds that a plan adds by itself: the faults of a standby cluster's other site, lag, and an operator. The last two
-/// come only where they are asked for.
+/// The kinds that plan generation adds separately: faults of a standby cluster's remote site, lag
+/// and operator actions. The last two kinds in the list are generated only on request.
 pub const ADDED: [&str; 24] = [
     "order",
     "patch",
@@ -59,10 +59,10 @@ pub const ADDED: [&str; 24] = [
     "move_node",
 ];
 
-/// One fault; long ones outlast the lease.
+/// Generates one fault. Long faults outlast the lease.
 pub fn draw(rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
     let ms = match rng.below(4) {
-        3 => rng.between(ttl_ms * 95 / 100, ttl_ms * 120 / 100), // it ends when the lease does
+        3 => rng.between(ttl_ms * 95 / 100, ttl_ms * 120 / 100), // ends at about the lease expiry
         0 => rng.between(20, ttl_ms / 2),
         1 => rng.between(ttl_ms / 2, 2 * ttl_ms),
         _ => rng.between(ttl_ms, 5 * ttl_ms),
@@ -92,7 +92,7 @@ fn fate(rng: &mut Rng) -> JournalFate {
     }
 }
 
-/// A switchover or failover to a member, most of them for later.
+/// Generates a switchover or failover to a member. Most are scheduled for later.
 pub fn order(rng: &mut Rng, nodes: usize) -> Fault {
     let target = Target::Node(rng.below(nodes));
     let failover = rng.in_thousand(300);
@@ -100,12 +100,12 @@ pub fn order(rng: &mut Rng, nodes: usize) -> Fault {
     Fault::Order { target, failover, in_ms }
 }
 
-/// A change of one or two settings.
+/// Generates a change of one or two settings.
 pub fn patch(rng: &mut Rng, standby: bool) -> Fault {
     Fault::Patch(Settings::drawn(rng, standby))
 }
 
-/// Another tag for one member.
+/// Generates a tag change for one member.
 pub fn tag(rng: &mut Rng, nodes: usize) -> Fault {
     Fault::Tag { target: Target::draw(rng, nodes), tag: Tag::drawn(rng) }
 }
@@ -116,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    /// A person may ask for exactly what randomness can give.
+    /// The kinds that a user may request are exactly the kinds that can be generated.
     #[test]
     fn every_kind_that_is_drawn_is_listed_and_the_other_way_round() {
         let mut rng = Rng::new(1);

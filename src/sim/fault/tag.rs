@@ -1,33 +1,34 @@
-//! The tag that an operator writes into a node's file while the node runs.
+//! The tags that an operator writes into the configuration file of a running node.
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::engine::rng::Rng;
 use surus_pure::config::Tags;
 
-/// The only tag that the file has from then on.
+/// The only tag in the configuration file after the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tag {
-    /// It has none.
+    /// No tag.
     Nothing,
-    /// It never leads.
+    /// The node never becomes the leader.
     Nofailover,
-    /// Between equals it leads before the others.
+    /// The node is preferred as the leader among equal candidates.
     FailoverPriority,
-    /// It is never synchronous.
+    /// The node never becomes a synchronous standby.
     Nosync,
-    /// It is synchronous before the others.
+    /// The node is preferred as a synchronous standby.
     SyncPriority,
-    /// Copies are made from it.
+    /// The node is preferred as the source of base backups.
     Clonefrom,
-    /// It streams from the next node instead of the leader.
+    /// The node streams from the next node instead of the leader.
     Replicatefrom,
-    /// It never votes in Raft.
+    /// The node never becomes a Raft voter.
     Novote,
 }
 
-/// `nostream` is absent: there is no archive to follow instead.
+/// The tags that are generated. `nostream` is omitted, because there is no archive to follow
+/// instead.
 const DRAWN: [Tag; 8] = [
     Tag::Nothing,
     Tag::Nofailover,
@@ -40,12 +41,12 @@ const DRAWN: [Tag; 8] = [
 ];
 
 impl Tag {
-    /// Any of them.
+    /// Returns a random tag.
     pub fn drawn(rng: &mut Rng) -> Tag {
         DRAWN[rng.below(DRAWN.len())]
     }
 
-    /// The section `tags` of the file; `next` is the next node's name.
+    /// Returns the `tags` section of the configuration file. `next` is the name of the next node.
     pub fn section(self, next: &str) -> Tags {
         let section = match self {
             Tag::Nothing => json!({}),

@@ -1,23 +1,24 @@
-//! The node that a fault hits: by its number, or by its role when the fault begins.
+//! The node that a fault targets, identified by its number or by its role when the fault starts.
 use serde::{Deserialize, Serialize};
 
 use crate::engine::rng::Rng;
 use surus_pure::problem::{Problem, problem};
 
-/// The node that a fault hits; in a scenario file `leader`, `arbiter`, or a node, `n0`.
+/// The node that a fault targets. Scenario files write `leader`, `arbiter` or a node name such as
+/// `n0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
     /// The node with this number.
     Node(usize),
-    /// The holder of the lease at that moment.
+    /// The lease holder at that moment.
     Holder,
     /// The Raft leader at that moment.
     Arbiter,
 }
 
 impl Target {
-    /// A node of so many, more often one with a role.
+    /// Returns a random target among `nodes` nodes, favoring the leader and the arbiter.
     pub fn draw(rng: &mut Rng, nodes: usize) -> Target {
         match rng.below(5) {
             0 | 1 => Target::Holder,

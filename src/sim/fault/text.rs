@@ -1,4 +1,4 @@
-//! Faults in plain words, for the story of a failure.
+//! Describes faults in plain English for failure reports.
 use std::fmt;
 
 use super::{Fault, Tag};
@@ -16,7 +16,8 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    /// The operator's part, after "the operator"; `None` for a fault that happens by itself.
+    /// Returns the text that follows "the operator", or `None` if the fault is not an operator
+    /// action.
     fn request(&self) -> Option<String> {
         Some(match self {
             Fault::Switchover => "asks for a switchover".into(),
@@ -110,7 +111,7 @@ impl Fault {
         })
     }
 
-    /// The network's and the other site's faults.
+    /// Describes faults of the network and the other site.
     fn elsewhere(&self) -> Option<String> {
         Some(match self {
             Fault::CutOneWay { from, to, ms } => {

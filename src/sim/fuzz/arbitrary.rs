@@ -1,4 +1,5 @@
-//! Values for flows, from bytes: few names and numbers, so that what belongs together is met often.
+//! Builds flow inputs from fuzzer bytes. Only a few names and numbers are used, so that related
+//! values often match.
 use super::bytes::Bytes;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::standby::remote::RemoteRelation;
@@ -118,7 +119,7 @@ pub fn inspection(b: &mut Bytes) -> Inspection {
     }
 }
 
-/// Any report, also one that the operation in question never gives.
+/// Returns an arbitrary report, including reports that the current operation never produces.
 pub fn report(b: &mut Bytes) -> Report {
     match b.below(11) {
         0 => Report::Inspected(inspection(b)),
@@ -189,7 +190,8 @@ fn offer(b: &mut Bytes) -> Offer {
     Offer { source: source(b), kind }
 }
 
-/// Any situation, also ones that cannot be. The order of the draws is that of the corpus.
+/// Returns an arbitrary situation, including impossible ones. The corpus depends on the order in
+/// which the bytes are consumed.
 pub fn situation(b: &mut Bytes) -> Situation {
     let mut s = Situation::default();
     s.cluster.config_version = b.number() % 8;

@@ -1,6 +1,7 @@
-//! Bytes as a stream of choices: what a fuzzer changes becomes another choice, not garbage.
+//! Interprets fuzzer bytes as a stream of choices, so that a mutation yields a different valid
+//! choice instead of garbage.
 
-/// Choices from bytes; zero for ever when they are used up.
+/// A source of choices that yields zeros once the bytes are exhausted.
 pub struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
@@ -18,7 +19,7 @@ impl<'a> Bytes<'a> {
         *first
     }
 
-    /// A number below this one.
+    /// Returns a number below `end`.
     pub fn below(&mut self, end: usize) -> usize {
         usize::from(self.byte()) % end.max(1)
     }
@@ -27,7 +28,7 @@ impl<'a> Bytes<'a> {
         self.byte() & 1 == 1
     }
 
-    /// A number that is mostly small, and sometimes as large as there are.
+    /// Returns a number that is usually small and sometimes extremely large.
     pub fn number(&mut self) -> u64 {
         match self.byte() {
             255 => u64::MAX - u64::from(self.byte()),
@@ -48,7 +49,7 @@ impl<'a> Bytes<'a> {
         (0..self.below(most + 1)).map(|_| make(self)).collect()
     }
 
-    /// Two bytes of length, and so many bytes, or what is left.
+    /// Reads a two-byte length and returns that many bytes, or as many as remain.
     pub fn piece(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte()) << 8 | usize::from(self.byte());
         let (piece, rest) = self.0.split_at(length.min(self.0.len()));
@@ -56,7 +57,7 @@ impl<'a> Bytes<'a> {
         piece
     }
 
-    /// All that is left.
+    /// Returns all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }

@@ -1,11 +1,12 @@
-//! Any text is a chart or a list of faults; a chart that was accepted can be drawn and walked.
+//! Fuzzes the chart parser. Any text yields a chart or a list of errors, and an accepted chart can
+//! be rendered and executed.
 use super::bytes::Bytes;
 use surus_pure::chart::step::{self, Interpreter};
 use surus_pure::chart::{Chart, Trigger, draw};
 
 const STEPS_MAX: usize = 40;
 
-/// Rng for a mind: every guard is answered by the next bit.
+/// An interpreter that evaluates each guard to the next pseudorandom bit.
 struct Whim(u64);
 
 impl Interpreter for Whim {
@@ -17,7 +18,7 @@ impl Interpreter for Whim {
     fn apply(&mut self, _action: usize) {}
 }
 
-/// The text is the chart; its bytes are also the randomness with which it is walked.
+/// Parses the bytes as a chart and executes it, using the same bytes as the source of randomness.
 pub fn source(bytes: &[u8]) {
     let text = super::text(bytes);
     let Ok(chart) = Chart::parse(&text) else { return };

@@ -1,4 +1,5 @@
-//! Configuration: the file with the environment over it, and what the cluster stores.
+//! Fuzzes the configuration: the file with its environment overrides, and the dynamic
+//! configuration.
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -9,7 +10,7 @@ use surus_pure::patroni::admin::config;
 use surus_pure::postgres::guc::settings::{Server, conf_text, parameters};
 use surus_pure::postgres::version::Version;
 
-/// YAML, then a zero byte, then `NAME=value` lines of the environment.
+/// The input is YAML, a zero byte, and `NAME=value` lines for the environment.
 pub fn file(bytes: &[u8]) {
     let text = super::text(bytes);
     let (yaml, env) = text.split_once('\0').unwrap_or((&text, ""));
@@ -61,7 +62,7 @@ fn has_null(value: &Value) -> bool {
     }
 }
 
-/// JSON that a cluster stores, and JSON that changes it.
+/// The input is a stored dynamic configuration and a patch for it, both in JSON.
 pub fn dynamic(bytes: &[u8]) {
     let text = super::text(bytes);
     let mut parts = text.splitn(2, '\0').map(|part| serde_json::from_str::<Value>(part).ok());
@@ -77,7 +78,8 @@ pub fn dynamic(bytes: &[u8]) {
     let mut merged = config::patched(&stored, &patch);
     let once = merged.clone();
     merge(&mut merged, &patch);
-    // A null in a new object is stored the first time and deletes the second time, as in Patroni.
+    // As in Patroni, a null in a new object is stored by the first merge and deletes the key in the
+    // second.
     assert!(merged == once || has_null(&patch), "merged twice it changes more: {patch}");
     drop(Dynamic::from_value(Some(&merged)));
 }

@@ -1,8 +1,8 @@
-//! Any order of events, answers, failures and delays, to each flow.
+//! Fuzzes each flow with arbitrary sequences of events, results, failures and delays.
 //!
-//! The world here is worse than the real one: answers come for visits that are over, reports are
-//! of the wrong kind, situations contradict each other, and the process dies at any time. What has
-//! to hold is the contract of [`crate::pure::machine`]; see [`Run::follows`].
+//! This environment is harsher than the real one: results arrive for past visits, reports have the
+//! wrong kind, situations contradict each other, and the process dies at any time. The contract of
+//! [`crate::pure::machine`] must still hold; see [`Run::follows`].
 use serde_json::Value;
 
 use super::Memory;
@@ -22,7 +22,8 @@ use surus_pure::flow::switchover::Switchover;
 use surus_pure::machine::any::Occurrence;
 use surus_pure::machine::{Effect, Flow, FollowsSituation, Input, Machine, Record};
 
-/// The first byte is the flow, the next are what it knows, the rest is what happens to it.
+/// The first byte selects the flow, the next bytes are its initial knowledge, and the rest are its
+/// inputs.
 pub fn inputs(bytes: &[u8]) {
     let mut b = Bytes::new(bytes);
     match b.below(10) {
@@ -104,7 +105,7 @@ fn demote(b: &mut Bytes) -> Demote {
     Demote { shutdown, hands_over, ..Demote::new(mode, release, 0) }
 }
 
-/// A machine, where it stands on the disk, and what was last asked for.
+/// A machine, its persisted record and its most recent effects.
 struct Run<F: Flow> {
     machine: Machine<F>,
     disk: Memory,
@@ -120,7 +121,7 @@ fn run<F: FollowsSituation>(known: F, b: &mut Bytes) {
     go_on(&mut run, b);
 }
 
-/// A machine that was resumed, in the hands of the same world.
+/// Resumes a machine from `record` and fuzzes it in the same way.
 pub fn resumed<F: FollowsSituation>(record: Record<F>, b: &mut Bytes) {
     let (machine, asked) = Machine::resume(record);
     let mut run = Run { machine, disk: Memory(String::new()), asked };
@@ -148,7 +149,7 @@ fn go_on<F: FollowsSituation>(run: &mut Run<F>, b: &mut Bytes) {
     }
 }
 
-/// An answer under this visit: a report, a failure, or a delay that the chart knows.
+/// Returns an input for this visit: a report, a failure or one of the chart's delays.
 fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Option<Input<F>> {
     let delays = F::Names::CHART.delays.len();
     Some(match b.below(4) {
@@ -176,7 +177,8 @@ impl<F: Flow> Run<F> {
         self.follows(&before, &record, effects);
     }
 
-    /// The chart promises an edge for every answer that the state has asked for.
+    /// Returns true if the current state requested this input. The chart must have a transition for
+    /// every such input.
     fn waits_for(&self, input: &Input<F>) -> bool {
         let here = self.machine.visit();
         match input {
@@ -201,7 +203,7 @@ impl<F: Flow> Run<F> {
         assert_eq!(*visit, before.visit(), "an answer to another visit moved {}", before.state());
     }
 
-    /// The record says what happened, and the effects are what the place asks for.
+    /// Checks that the record describes the step and that the effects match the new state.
     fn follows(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
         assert_eq!(record.seq, before.seq() + 1, "records are counted");
         assert_eq!(record.from.as_deref(), Some(before.state().text()));
@@ -222,7 +224,8 @@ impl<F: Flow> Run<F> {
         self.stands();
     }
 
-    /// The state is one in which a flow can be, and exactly its work and its delays were ordered.
+    /// Checks that the state is a leaf state and that exactly its operation and delays were
+    /// requested.
     fn stands(&self) {
         let (chart, place) = (F::Names::CHART, self.machine.state().index());
         assert!(chart.states[place].initial.is_none(), "nobody is in a state with states");
@@ -252,7 +255,8 @@ impl<F: Flow> Run<F> {
         assert!(!silent, "{} does not say what it waits for", self.machine.state());
     }
 
-    /// kill -9 and a new process: it stands where the record says, and asks for the same work.
+    /// Simulates kill -9 and a restart. The machine must resume in the recorded state and request
+    /// the same work.
     fn dies(&mut self) {
         let record: Record<F> = serde_json::from_str(&self.disk.0).expect("it was written");
         let old = self.machine.clone();
@@ -264,8 +268,8 @@ impl<F: Flow> Run<F> {
         self.settles();
     }
 
-    /// A resumed machine, with its visit on the disk: the next life's has to be another. (In production
-    /// nothing is written then, as no answer outlives the process that it was asked in.)
+    /// Persists the visit of a resumed machine, so that the next restart gets a different visit.
+    /// Production writes nothing here, because no result outlives the process that requested it.
     fn settles(&mut self) {
         self.disk.0 = serde_json::to_string(&Record {
             seq: self.machine.seq(),

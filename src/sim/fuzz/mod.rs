@@ -1,8 +1,9 @@
-//! What the fuzzers call, and a property test on the stable toolchain too (`tests/sim/fuzz.rs`).
+//! The fuzz targets, which a property test also runs on the stable toolchain.
 //!
-//! Each target takes any bytes and returns, or panics with what does not hold. A line in
-//! `fuzz/fuzz_targets/` calls it under libFuzzer; `scripts/fuzz` runs all of them. What only the
-//! host parses is in `host::fuzz`. Inputs that once broke something stay in `fuzz/corpus/`.
+//! Each target accepts any bytes and either returns or panics with the violated property. A small
+//! wrapper in `fuzz/fuzz_targets/` calls it under libFuzzer, and `scripts/fuzz` runs all targets.
+//! Targets for parsers that only the host uses are in `host::fuzz`. Inputs that have exposed a bug
+//! are kept in `fuzz/corpus/`.
 use std::io;
 
 use surus_pure::machine::{Flow, Input, Journal, Record};
@@ -17,10 +18,11 @@ pub mod replicated;
 pub mod rest;
 pub mod texts;
 
-/// A function that takes any bytes.
+/// A fuzz target: a function that accepts any bytes.
 pub type Target = fn(&[u8]);
 
-/// Every target of what is decided: its name (also its file's, and its corpus's) and its function.
+/// All fuzz targets for the decision code, as name and function. The name also identifies the
+/// target's file and corpus.
 pub static TARGETS: &[(&str, Target)] = &[
     ("chart_source", chart::source),
     ("config", config::file),
@@ -34,7 +36,8 @@ pub static TARGETS: &[(&str, Target)] = &[
     ("tool_output", texts::tool_output),
 ];
 
-/// Records in memory, as text, so that each takes the way of a real one.
+/// An in-memory journal that stores its record as text, so that each record is serialized like a
+/// real one.
 pub struct Memory(pub String);
 
 impl<F: Flow> Journal<F> for Memory {
@@ -49,7 +52,7 @@ impl<F: Flow> Journal<F> for Memory {
     }
 }
 
-/// The bytes as a person's text: what is no UTF-8 is replaced.
+/// Converts the bytes to text, replacing invalid UTF-8.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

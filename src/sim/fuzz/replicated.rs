@@ -1,5 +1,5 @@
-//! The replicated state: whatever a snapshot holds and whatever commands an entry holds, applying
-//! them is total, says why where nothing changed, and is the same on every node.
+//! Fuzzes the replicated state. For any snapshot and any commands, `apply` never panics, gives a
+//! reason for every refusal, and has the same result on every node.
 use std::collections::BTreeMap;
 
 use super::bytes::Bytes;
@@ -9,7 +9,8 @@ use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
 
-/// Pieces: a snapshot's JSON, then one command or proposal each.
+/// The input is a sequence of length-prefixed pieces: a snapshot's JSON, followed by one command or
+/// proposal per piece.
 pub fn state(bytes: &[u8]) {
     let mut pieces = Bytes::new(bytes);
     let mut state: ClusterState = serde_json::from_slice(pieces.piece()).unwrap_or_default();
@@ -38,7 +39,7 @@ pub fn state(bytes: &[u8]) {
     drop((state.dynamic(), state.leader(), state.initialize_key()));
 }
 
-/// A state takes the way through a snapshot unharmed.
+/// Checks that a state survives a snapshot round trip, and returns the restored state.
 fn again(state: &ClusterState) -> ClusterState {
     let bytes = serde_json::to_vec(state).expect("a state is plain data");
     let read: ClusterState = serde_json::from_slice(&bytes).expect("what we write can be read");

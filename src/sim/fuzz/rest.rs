@@ -1,4 +1,4 @@
-//! Requests to the REST interface of a leader, a replica and a node without any peer.
+//! Fuzzes REST requests to a leader, a replica and a node without peers.
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
@@ -33,7 +33,7 @@ static CONFIG: LazyLock<Config> = LazyLock::new(|| {
     load("surus.yml".as_ref(), text, &Default::default()).expect("this file is sound")
 });
 
-/// First line `METHOD /path?query`, then the body; the first byte chooses the node.
+/// The first byte selects the node. It is followed by a line `METHOD /path?query` and the body.
 pub fn request(bytes: &[u8]) {
     let Some((who, rest)) = bytes.split_first() else { return };
     let text = super::text(rest);

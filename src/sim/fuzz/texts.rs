@@ -1,5 +1,5 @@
-//! What PostgreSQL and its tools write, and what people write for it. The first byte says which
-//! parser reads the rest.
+//! Fuzzes the parsers for PostgreSQL's files, tool output and user-written settings. The first byte
+//! selects the parser for the remaining bytes.
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
@@ -19,7 +19,8 @@ use surus_pure::postgres::wal::timeline_history::{self, Left, Lineage};
 use surus_pure::postgres::wal::wal_e::{self, Limits};
 use surus_pure::postgres::{conninfo, hba, slot, wal};
 
-/// Files of a data directory: control data as text, lock, label, history.
+/// Fuzzes data directory files: pg_controldata output, postmaster.pid, backup_label and timeline
+/// histories.
 pub fn server_files(bytes: &[u8]) {
     let mut choices = Bytes::new(bytes);
     let (which, number) = (choices.below(4), choices.number());
@@ -52,7 +53,7 @@ fn histories(text: &str, number: u64) {
     }
 }
 
-/// Output of programs: progress, versions, a listing of backups, the end of recovery.
+/// Fuzzes command output: progress lines, versions, backup listings and the end of recovery.
 pub fn tool_output(bytes: &[u8]) {
     let mut choices = Bytes::new(bytes);
     let (which, number) = (choices.below(4), choices.number());
@@ -78,7 +79,7 @@ pub fn tool_output(bytes: &[u8]) {
     }
 }
 
-/// Settings as people write them: connection strings, rules, positions, sizes, times, names, commands.
+/// Fuzzes user-written settings: connection strings, rules, LSNs, sizes, times, names and commands.
 pub fn settings(bytes: &[u8]) {
     let mut choices = Bytes::new(bytes);
     let (which, number) = (choices.below(10), choices.number());

@@ -1,8 +1,7 @@
-//! Faults of whole hosts: they are suspended, lose their state or their data, are replaced, or are switched
-//! on later than the others.
+//! Injects faults into entire hosts: suspension, loss of state or data, replacement and late start.
 //!
-//! Surus survives the loss of one disk at a time. What it does not promise to survive is not injected:
-//! each function first finds out whether the cluster can lose this now.
+//! Surus survives the loss of one disk at a time. Faults that it does not promise to survive are
+//! not injected, so each function first checks whether the cluster can tolerate the loss now.
 use crate::driver::consensus::propose;
 use crate::engine::event::{Event, HostEvent};
 use crate::engine::world::{World, newest};
@@ -20,9 +19,9 @@ use surus_pure::machine::Flow;
 
 /// The time from the loss of a host to the removal of its member, in ms.
 const REMOVED_AFTER_MS: Millis = 3000;
-/// The difference between the Raft ids of a node's state directories.
+/// The difference between the Raft IDs of a node's successive state directories.
 const IDS_APART: u64 = 1000;
-/// The states in which a node rests: its data is exchanged at such a moment only.
+/// The idle states of a node. Its data is replaced only in one of these states.
 const RESTS: [State; 5] = [
     State::Following,
     State::Leading,
@@ -31,7 +30,7 @@ const RESTS: [State; 5] = [
     State::DivergenceUnknown,
 ];
 
-/// Suspends a host: nothing runs there, and nothing gets there; CLOCK_BOOTTIME goes on.
+/// Suspends a host. It runs nothing and receives nothing, but CLOCK_BOOTTIME keeps advancing.
 pub fn suspend(world: &mut World, at: usize, ms: Millis) {
     if !world.hosts[at].powered || world.network.is_asleep(at) {
         return;
@@ -40,8 +39,8 @@ pub fn suspend(world: &mut World, at: usize, ms: Millis) {
     world.ctx.after(ms, Event::Fault(Box::new(Fault::Wake { node: at })));
 }
 
-/// Removes the state directory; the daemon comes back with an identity that is not known. False when the
-/// cluster cannot lose it now.
+/// Removes the state directory, so that the daemon restarts with an unknown identity. Returns false
+/// if the cluster cannot tolerate the loss now.
 pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
     let has_gone = is_removed(world, at) && is_awake(world, at);
     if !has_gone && !may_lose_state(world, at) {
@@ -53,14 +52,15 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
     host.disk = Disk { recorded, stuck: host.disk.stuck, ..Disk::new() };
     host.raft_id += IDS_APART;
     host.member.key = Some(key_of(host.raft_id));
-    // No member knows it yet: it is found where the files of the others have it.
+    // No member knows the new identity, so it must listen at the address in the other nodes'
+    // configuration files.
     host.member.raft_addr = addr_of(at);
     host.guard.process.iter_mut().for_each(|guard| guard.stray = true);
     ctx.on_host(at, ms, HostEvent::StartDaemon);
     true
 }
 
-/// True of a node whose member was removed: with its old state it never comes back.
+/// Returns true if the node's member was removed. It can never rejoin with its old state.
 pub fn is_removed(world: &World, at: usize) -> bool {
     let id = world.hosts[at].raft_id;
     newest(&world.hosts).is_some_and(|core| core.cluster().removed.contains(&id))
@@ -70,9 +70,10 @@ fn is_awake(world: &World, at: usize) -> bool {
     world.hosts[at].powered && !world.network.is_asleep(at)
 }
 
-/// A node without its state has forgotten a vote and a founding record. That is survived one node at a time,
-/// once all belong to the cluster; of more than one, or of two voters, `surus recover` takes care. Nor is one that has
-/// moved found again without it.
+/// Returns true if the cluster can tolerate the loss of this node's state directory, including its
+/// vote and its cluster formation record. That is tolerated for one node at a time, once all nodes
+/// have joined. Losing more than one node, or one of only two voters, requires `surus recover`. A
+/// node that has moved could not be found again without its state.
 pub fn may_lose_state(world: &World, at: usize) -> bool {
     let Some(core) = newest(&world.hosts) else { return false };
     let Some(group) = core.group() else { return false };
@@ -80,7 +81,7 @@ pub fn may_lose_state(world: &World, at: usize) -> bool {
     let all = world.hosts.iter().all(|host| members.contains_key(&host.raft_id));
     let steady = all && members.len() == world.hosts.len() && !group.has_pending_conf();
     let stands = is_awake(world, at) && world.hosts[at].member.raft_addr == addr_of(at);
-    // A vote that is being given up is one that the others will lack.
+    // A vote that is being given up will not be available to the remaining members.
     let stays = |host: &Host| {
         let stops = host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop);
         !host.is_away && !stops && !host.member.tags.novote()
@@ -95,7 +96,7 @@ fn has_enough_votes(hosts: &[Host], group: &Group, at: usize) -> bool {
     known && (voters.len() > 2 || !voters.contains(&hosts[at].raft_id))
 }
 
-/// True when another member has a copy that stays, and no disk was lost before.
+/// Returns true if another member has a stable copy and no disk was lost before.
 fn may_lose_data(world: &World, at: usize) -> bool {
     let keeps = |host: &Host| {
         let wanted = host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.reinitialize);
@@ -107,7 +108,8 @@ fn may_lose_data(world: &World, at: usize) -> bool {
     world.checks.disks_lost == 0 && world.hosts.iter().any(keeps)
 }
 
-/// Puts another machine in the host's place, with neither state nor data. What only the old one had is gone.
+/// Replaces the host with a new one that has neither state nor data. Data that only the old host
+/// had is lost.
 pub fn replace(world: &mut World, at: usize, ms: Millis) {
     if may_lose_data(world, at) && wipe_state(world, at, ms) {
         lose_all_data(world, at);
@@ -116,7 +118,7 @@ pub fn replace(world: &mut World, at: usize, ms: Millis) {
     }
 }
 
-/// Loses a host, whose member the operator has removed; until `ms` later no other takes its place.
+/// Loses a host and lets the operator remove its member. A new host replaces it after `ms`.
 pub fn remove_member(world: &mut World, at: usize, ms: Millis) {
     let (id, before) = (world.hosts[at].raft_id, world.checks.disks_lost);
     replace(world, at, ms);
@@ -129,7 +131,8 @@ pub fn remove_member(world: &mut World, at: usize, ms: Millis) {
     world.ctx.after(REMOVED_AFTER_MS, Event::Fault(Box::new(Fault::OrderRemoval { by, id })));
 }
 
-/// Orders the removal of a member, and again until it is removed: without an arbiter nothing is.
+/// Requests the removal of a member and retries until it is removed, because the request fails
+/// without an arbiter.
 pub fn order_removal(world: &mut World, by: usize, id: u64) {
     let daemon = world.hosts[by].daemon.as_ref();
     if daemon.is_some_and(|daemon| daemon.core.cluster().removed.contains(&id)) {
@@ -139,7 +142,7 @@ pub fn order_removal(world: &mut World, by: usize, id: u64) {
     propose(world, by, Command::RemoveMember { id, even_if_alive: false });
 }
 
-/// Loses the disk with the data directory, and with it what no other copy has.
+/// Loses the disk that holds the data directory, including all data that no other copy has.
 pub fn lose_all_data(world: &mut World, at: usize) {
     world.checks.disks_lost += 1;
     let host = &mut world.hosts[at];
@@ -149,7 +152,7 @@ pub fn lose_all_data(world: &mut World, at: usize) {
     protect_only_kept(world);
 }
 
-/// Ends the server, and moves a whole copy away for `ms`.
+/// Terminates the server and moves a complete data directory away for `ms`.
 pub fn move_data(world: &mut World, at: usize, ms: Millis) {
     let host = &mut world.hosts[at];
     if host.postgres.cluster().is_none() || host.postgres.is_its_builds() || host.postgres.removed {
@@ -160,7 +163,8 @@ pub fn move_data(world: &mut World, at: usize, ms: Millis) {
     world.ctx.after(ms, Event::Fault(Box::new(Fault::PutDataBack { node: at })));
 }
 
-/// Puts back what was moved aside last, where the data directory is empty and no copy is being made.
+/// Restores the most recently moved-aside data, if the data directory is empty and no build is
+/// running.
 pub fn put_data_back(world: &mut World, at: usize) {
     let postgres = &mut world.hosts[at].postgres;
     let is_free = postgres.data == Data::Empty && !postgres.is_its_builds();
@@ -169,7 +173,7 @@ pub fn put_data_back(world: &mut World, at: usize) {
     }
 }
 
-/// Removes the files while a server runs on them: sooner or later it dies of it.
+/// Removes the data directory under a running server, which eventually crashes.
 pub fn remove_data(world: &mut World, at: usize) {
     let server = world.hosts[at].postgres.server.as_ref();
     let Some(generation) = server.map(|server| server.generation) else { return };
@@ -186,7 +190,7 @@ pub fn remove_data(world: &mut World, at: usize) {
     world.ctx.on_host(at, dies, HostEvent::PgStopped { generation, clean: false });
 }
 
-/// Commits that are on no disk any more cannot be kept.
+/// Withdraws protection from commits that are no longer on any disk.
 fn protect_only_kept(world: &mut World) {
     let postgres = world.hosts.iter().map(|host| &host.postgres).filter(|p| !p.removed);
     let copies = postgres.flat_map(|p| p.cluster().into_iter().chain(&p.aside));
@@ -194,7 +198,8 @@ fn protect_only_kept(world: &mut World) {
     world.client.protect_only(|commit| kept.iter().any(|wal| commit.is_in(wal)));
 }
 
-/// Puts another cluster's data into the data directory, and may start it; what lay there is lost.
+/// Replaces the data directory with a foreign cluster and optionally starts it. The previous data
+/// is lost.
 pub fn bring_stranger(world: &mut World, at: usize, runs: bool) {
     let exists = world.checks.identity.is_some() && !world.ctx.plan.standby;
     let rests = world.hosts[at].state().is_none_or(|state| RESTS.contains(&state));
@@ -212,7 +217,7 @@ pub fn bring_stranger(world: &mut World, at: usize, runs: bool) {
     }
 }
 
-/// Lets a host be switched on later than the others.
+/// Delays the first start of a host by `ms`.
 pub fn come_late(world: &mut World, at: usize, ms: Millis) {
     let host = &mut world.hosts[at];
     let begins = host.daemon.is_none() && !host.is_away;

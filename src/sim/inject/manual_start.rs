@@ -1,15 +1,17 @@
-//! A person starts PostgreSQL past Surus (`pg_ctl start`), in a pause in which it has ended.
+//! Simulates an operator who starts PostgreSQL without Surus (`pg_ctl start`) after it exited
+//! during a pause.
 //!
-//! Absent on purpose: a former primary beside the leader, as a standby that is promoted by hand is a second primary,
-//! too; and a leader whose guard has ended with its host.
+//! Two cases are deliberately not simulated. One is a former primary that runs concurrently with
+//! the leader, because a manually promoted standby already covers a second primary. The other is a
+//! leader whose guard died with its host.
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::postgres::postmaster;
 use surus_pure::flow::node::State;
 
-/// Starts a server as what it was, on the leader or on a standby. Nothing is done where its node does not rest, or does
-/// not know of the pause.
+/// Starts a server in its previous role, on the leader or on a standby. Does nothing if the node is
+/// not idle or does not know about the pause.
 pub fn start(world: &mut World, at: usize) {
     let Some(leader) = world.holder().filter(|_| !world.ctx.plan.standby) else { return };
     let (host, leads) = (&world.hosts[at], leader == at);
@@ -27,7 +29,8 @@ pub fn start(world: &mut World, at: usize) {
     postmaster::ready(world, at, generation);
 }
 
-/// True where a whole copy of this cluster lies, as a primary or as a standby, and its node leaves it as it is.
+/// Returns true if the host has a complete copy of this cluster in the requested role and its node
+/// is not acting on it.
 fn can_start(host: &Host, as_primary: bool, ctx: &Context) -> bool {
     let Some(daemon) = &host.daemon else { return false };
     let rests = daemon.state() == Some(State::Deciding) && daemon.rest().is_some();

@@ -1,4 +1,4 @@
-//! Members that run, and what the operator does to them: one is removed, another gets a new address.
+//! Operator actions on running members: removal and change of address.
 use super::hosts::{is_removed, may_lose_state, wipe_state};
 use crate::driver::consensus::{feed, propose};
 use crate::engine::event::{Event, HostEvent};
@@ -10,13 +10,13 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 
-/// The time after which the operator looks whether it is done, in ms.
+/// The interval at which the operator checks for completion, in ms.
 const LOOKS_AGAIN_MS: Millis = 3_000;
-/// The time that a daemon needs to start with another address, in ms.
+/// The time that a daemon needs to restart with a new address, in ms.
 const STARTS_AGAIN_MS: Millis = 1_000;
 
-/// Orders the removal of a member that runs, and again until it is removed. Then its state directory is moved aside, and
-/// `ms` later it joins as another member.
+/// Requests the removal of a running member and retries until it is removed. Its state directory is
+/// then moved aside, and `ms` later the node joins as a new member.
 pub fn remove_alive(world: &mut World, at: usize, ms: Millis) {
     if is_removed(world, at) && wipe_state(world, at, ms) {
         return;
@@ -29,7 +29,7 @@ pub fn remove_alive(world: &mut World, at: usize, ms: Millis) {
     propose(world, by, Command::RemoveMember { id, even_if_alive: true });
 }
 
-/// Starts a daemon at another address, at which no other one looks for it by itself.
+/// Restarts a daemon at a new address, which the other daemons do not discover automatically.
 pub fn move_node(world: &mut World, at: usize) {
     if world.ctx.healed || !may_lose_state(world, at) {
         return;
@@ -41,8 +41,9 @@ pub fn move_node(world: &mut World, at: usize) {
     ctx.after(LOOKS_AGAIN_MS, Event::Fault(Box::new(Fault::MemberMoved { node: at })));
 }
 
-/// Tells each daemon that answers where this member is now (`ctl members move`), and again until all have that from the
-/// log: a restart forgets what the operator said.
+/// Gives the member's new address to every responsive daemon (`ctl members move`). This is repeated
+/// until all of them have the address from the Raft log, because a restart discards the operator's
+/// input.
 pub fn tell_address(world: &mut World, at: usize) {
     let (id, addr) = (world.hosts[at].raft_id, world.hosts[at].member.raft_addr.clone());
     let knows = |host: &Host| {
@@ -61,7 +62,7 @@ pub fn tell_address(world: &mut World, at: usize) {
     }
 }
 
-/// True where a daemon takes requests.
+/// Returns true if the host's daemon accepts requests.
 fn answers(world: &World, host: &Host) -> bool {
     host.daemon.is_some() && !host.frozen && !world.network.is_asleep(host.at)
 }

@@ -1,4 +1,4 @@
-//! Faults happen: what each does to the simulated world, and when it ends.
+//! Injects faults: applies each fault to the simulation and schedules its end.
 mod hosts;
 mod manual_start;
 mod members;
@@ -12,7 +12,7 @@ use super::fault::{Fault, Tag, Target};
 use super::model::disk::JournalFate;
 use surus_pure::cluster::Millis;
 
-/// Lets a fault begin, or end.
+/// Applies a fault, or the event that ends one.
 pub fn inject(world: &mut World, fault: Fault) {
     world.ctx.log(0, &format!("FAULT {fault:?}"));
     world.ctx.last_fault = Some(std::mem::discriminant(&fault));
@@ -77,7 +77,7 @@ pub fn inject(world: &mut World, fault: Fault) {
     }
 }
 
-/// The node that a fault hits now; n0 where no node has the role.
+/// Returns the node that `target` currently refers to, or n0 if no node has the role.
 fn hit(world: &World, target: Target) -> usize {
     match target {
         Target::Node(node) => node,
@@ -86,7 +86,8 @@ fn hit(world: &World, target: Target) -> usize {
     }
 }
 
-/// True for what cannot happen to a suspended host: none of its processes can be killed.
+/// Returns true if the fault cannot be applied because its host is suspended. Processes on a
+/// suspended host cannot be killed.
 fn is_slept_through(world: &World, fault: Fault) -> bool {
     match fault {
         Fault::KillDaemon { target, .. }
@@ -99,7 +100,7 @@ fn is_slept_through(world: &World, fault: Fault) -> bool {
     }
 }
 
-/// Schedules the fault that ends another one.
+/// Schedules the fault that ends the current one.
 fn then(world: &mut World, ms: Millis, fault: Fault) {
     world.ctx.after(ms, Event::Fault(Box::new(fault)));
 }
@@ -265,7 +266,7 @@ fn operate(world: &mut World, fault: Fault) {
     }
 }
 
-/// Ends all faults: every host is switched on, connected, and has a working disk.
+/// Ends all faults, so that every host is powered on, connected and has a working disk.
 pub fn heal(world: &mut World) {
     world.ctx.log(0, "ALL FAULTS END");
     world.ctx.healed = true;

@@ -1,4 +1,5 @@
-//! The operator: orders and requests on any node, and the decisions that only a person may take.
+//! The simulated operator, who sends requests to nodes and makes the decisions that Surus must not
+//! make automatically.
 use serde_json::{Value, json};
 
 use super::hosts::may_lose_state;
@@ -21,12 +22,12 @@ use surus_pure::node::situation::OperatorRequests;
 
 /// The time from the end of the faults until the operator checks the cluster, in ms.
 const CHECKS_AFTER_MS: Millis = 20_000;
-/// The time after which the operator looks whether the cluster is resumed, in ms.
+/// The interval at which the operator checks whether the cluster has resumed, in ms.
 const RESUMES_AGAIN_MS: Millis = 3_000;
 
 // ---- requests to one node
 
-/// Changes the requests that a node's daemon has.
+/// Modifies the pending requests of a node's daemon.
 pub fn ask(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequests)) {
     if let Some(daemon) = &mut world.hosts[node].daemon {
         change(&mut daemon.requests);
@@ -34,7 +35,8 @@ pub fn ask(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequ
     }
 }
 
-/// Stops a daemon, unless another one is stopped already, and starts it again `ms` later.
+/// Stops a daemon and starts it again `ms` later. Does nothing if another daemon is already
+/// stopped.
 pub fn stop(world: &mut World, node: usize, ms: Millis) {
     let away = world.hosts.iter().any(|host| host.is_away);
     if away || world.hosts[node].daemon.is_none() || world.hosts[node].member.witness {
@@ -47,7 +49,7 @@ pub fn stop(world: &mut World, node: usize, ms: Millis) {
 
 // ---- commands for the cluster
 
-/// Asks for a switchover to any member.
+/// Requests a switchover to any member.
 pub fn ask_switchover(world: &mut World) {
     let Some(holder) = world.holder() else { return };
     let leader = Some(world.hosts[holder].name.clone());
@@ -55,7 +57,8 @@ pub fn ask_switchover(world: &mut World) {
     propose(world, holder, Command::SetFailover { request });
 }
 
-/// Orders a switchover (`in_ms` 0: at once) or a failover to this member.
+/// Requests a switchover or a failover to this member. If `in_ms` is 0, the switchover is
+/// immediate.
 pub fn order_leader(world: &mut World, to: usize, failover: bool, in_ms: Millis) {
     let Some(asked) = world.holder().or_else(|| world.arbiter()) else { return };
     let leader = world.holder().filter(|_| !failover);
@@ -67,14 +70,15 @@ pub fn order_leader(world: &mut World, to: usize, failover: bool, in_ms: Millis)
     propose(world, asked, Command::SetFailover { request });
 }
 
-/// Patches the dynamic configuration, on the arbiter or else on the leader.
+/// Patches the dynamic configuration through the arbiter, or through the leader if there is no
+/// arbiter.
 pub fn change_settings(world: &mut World, settings: Settings) {
     let Some(at) = world.arbiter().or_else(|| world.holder()) else { return };
     propose(world, at, Command::PatchConfig { patch: settings.patch() });
 }
 
-/// Writes another tag into a node's file in place of those that it had, and has the file read again. Once
-/// the faults have ended all nodes may lead and vote, as some have to.
+/// Replaces the tags in a node's configuration file and reloads it. After the faults have ended,
+/// tags can only be removed, because some nodes must be able to lead and vote.
 pub fn tag(world: &mut World, at: usize, tag: Tag) {
     let takes_vote = tag == Tag::Novote && !may_lose_state(world, at);
     if world.hosts[at].member.witness || takes_vote || world.ctx.healed && tag != Tag::Nothing {
@@ -97,8 +101,8 @@ pub fn pause(world: &mut World) {
     propose(world, at, Command::PatchConfig { patch: json!({"pause": true}) });
 }
 
-/// Promotes a standby past Surus, once its node knows of the pause for good: at any other time that is a mistake, and
-/// the server is stopped at once.
+/// Promotes a standby without Surus, once its node has durably recorded the pause. At any other
+/// time a manual promotion is a mistake, and the server is stopped immediately.
 pub fn promote_by_hand(world: &mut World, target: usize) {
     let leads = world.holder() == Some(target);
     let at = if leads { (target + 1) % world.hosts.len() } else { target };
@@ -123,9 +127,9 @@ pub fn promote_by_hand(world: &mut World, target: usize) {
     ctx.on_host(at, takes, HostEvent::PgPromoted { generation });
 }
 
-/// Resumes, and looks a little later whether that is done; a second primary is given up with that, by name. A
-/// leader that is never back under its old identity is waited for in vain: its PostgreSQL is ended, and the operator
-/// says so.
+/// Resumes the cluster and checks shortly afterwards whether that succeeded. Resuming explicitly
+/// abandons any second primary. If the leader can never return under its old identity, waiting is
+/// pointless, so the operator stops its PostgreSQL and declares it down.
 pub fn resume(world: &mut World) {
     let Some(core) = newest(&world.hosts).filter(|core| core.cluster().is_paused()) else { return };
     let (in_force, lease) = (core.cluster().pause_is_in_force(), core.cluster().lease.clone());
@@ -145,7 +149,8 @@ pub fn resume(world: &mut World) {
     propose(world, at, Command::LeaderIsDown { epoch: lease.epoch });
 }
 
-/// The pause cannot end before this second primary leads, as no leader is heard. One that will be back is waited for.
+/// Makes a second primary the leader, because the pause cannot end otherwise while no leader is
+/// reachable. If the old leader will return, the operator waits for it instead.
 fn let_lead(world: &mut World, to: usize) {
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.as_ref());
     match lease.map(|lease| lease.holder) {
@@ -155,7 +160,8 @@ fn let_lead(world: &mut World, to: usize) {
     }
 }
 
-/// The operator makes sure that PostgreSQL does not run on the holder of the lease, and says so at this node.
+/// Stops PostgreSQL on the lease holder, as the operator does before declaring it down on node
+/// `at`.
 fn end_leader(world: &mut World, at: usize, holder: RaftId) {
     let core = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let name = core.and_then(|cluster| cluster.name_of(holder)).unwrap_or_default().to_owned();
@@ -166,7 +172,7 @@ fn end_leader(world: &mut World, at: usize, holder: RaftId) {
     }
 }
 
-/// A failover in a pause in place of a leader that is down.
+/// Performs a failover during a pause to replace a leader that is down.
 pub fn replace_leader(world: &mut World, to: usize) {
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.clone());
     let (Some(lease), Some(at)) = (lease, world.arbiter()) else { return };
@@ -175,34 +181,35 @@ pub fn replace_leader(world: &mut World, to: usize) {
     propose(world, at, Command::ReplaceLeader { epoch: lease.epoch, candidate });
 }
 
-/// Edits the section `standby_cluster` of the configuration, on the leader.
+/// Sets the `standby_cluster` section of the configuration through the leader.
 pub fn edit_section(world: &mut World, section: Value) {
     let Some(holder) = world.holder() else { return };
     let patch = json!({ "standby_cluster": section });
     propose(world, holder, Command::PatchConfig { patch });
 }
 
-/// Takes the section out: the cluster follows no other site any more.
+/// Removes the `standby_cluster` section, so that the cluster stops following the other site.
 pub fn remove_section(world: &mut World) {
     edit_section(world, Value::Null);
 }
 
-/// Puts the section back.
+/// Restores the `standby_cluster` section.
 pub fn write_section(world: &mut World) {
     edit_section(world, standby_section());
 }
 
-// ---- decisions that only a person may take
+// ---- decisions that require an operator
 
-/// Calls the operator, to check the cluster after a while.
+/// Schedules the operator's check of the cluster.
 pub fn call(ctx: &mut Context) {
     ctx.after(CHECKS_AFTER_MS, Event::OperatorChecks);
 }
 
-/// The operator does what nothing else may do: moves foreign data away, and gives up what is lost.
+/// Performs the actions that require an operator: moves foreign data aside and accepts the loss of
+/// lost data.
 pub fn check(world: &mut World) {
     world.ctx.after(CHECKS_AFTER_MS / 2, Event::OperatorChecks);
-    // A pause that was asked for may have come into force after its end was.
+    // A requested pause may have taken effect only after the resume was requested.
     resume(world);
     for host in world.hosts.iter_mut().filter(|host| host.state() == Some(State::Blocked)) {
         world.ctx.log(host.at, "the operator moves the data away");
@@ -218,8 +225,8 @@ pub fn check(world: &mut World) {
     }
 }
 
-/// No member may lead where `check_timeline` asks for the newest timeline, and its only copy is gone or about
-/// to be made anew: the operator takes the setting out.
+/// Removes `check_timeline` if no member is eligible because the only copy of the newest timeline
+/// is lost or about to be rebuilt.
 fn give_up_timeline(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let is_asked_for = newest(&world.hosts).is_some_and(|core| core.dynamic().check_timeline);
@@ -228,9 +235,10 @@ fn give_up_timeline(world: &mut World) {
     propose(world, arbiter, Command::PatchConfig { patch: json!({"check_timeline": null}) });
 }
 
-/// No member may lead, because the one that had everything lost its data: the operator names the member that
-/// has most, and gives up the rest. One that came after a leader whose lease ran out also needs the
-/// operator's word that this leader does not write (`failsafe_mode`).
+/// Fails over to the most advanced member and gives up the remaining commits, if no member is
+/// eligible because the only complete copy was lost. With `failsafe_mode`, a member that joined
+/// after the last leader's lease expired also needs the operator's confirmation that this leader
+/// does not write.
 fn fail_over(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let (Some(arbiter), false) = (world.arbiter(), leads) else { return };
@@ -252,8 +260,8 @@ fn fail_over(world: &mut World) {
     propose(world, arbiter, Command::SetFailover { request });
 }
 
-/// Of two sites that both wrote one keeps its own writes only: this cluster is promoted though it lacks
-/// some of what it had acknowledged.
+/// Promotes this cluster although it lacks some commits that it acknowledged. After both sites
+/// accepted writes, only one site's writes can be kept.
 fn promote_cluster(world: &mut World) {
     let writes = world.leader().is_some() || world.remote.writable;
     let (Some(holder), false) = (world.holder(), writes) else { return };

@@ -1,4 +1,5 @@
-//! The answer to an operator who ends a pause: beside a second primary it is refused until that is named.
+//! Checks the response to a resume request. While a second primary exists, the request must be
+//! refused unless it names that primary.
 use serde_json::json;
 
 use crate::driver::rest::CONFIG;
@@ -7,8 +8,9 @@ use surus_pure::patroni::admin::pause::{may_resume, second_primaries};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
-/// Asks this node for the end of the pause, as `ctl resume` does: first without a name, then with the names of all
-/// second primaries. Where that is refused, too, the answer is the one that has to lead first.
+/// Requests a resume on this node as `ctl resume` does: first without names, then with the names of
+/// all second primaries. If that is also refused, returns the second primary that must become the
+/// leader first.
 pub fn must_lead_first(world: &mut World, at: usize) -> Option<usize> {
     let host = &world.hosts[at];
     let core = host.daemon.as_ref().map(|daemon| &daemon.core)?;

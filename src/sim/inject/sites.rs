@@ -1,7 +1,9 @@
-//! Two sites: they change places and back, one takes over for good, or both write by a mistake.
+//! Simulates two sites that swap roles and swap back, hand over permanently, or both accept writes
+//! by mistake.
 //!
-//! In an exchange the operator takes the section out, the other site follows us, and later it is the other
-//! way round again. Every command is given once: one that comes twice, and late, would contradict the next.
+//! In a role swap the operator removes the `standby_cluster` section and the other site follows
+//! this one, until the roles are reversed again. Every command is issued only once, because a late
+//! duplicate would contradict the next command.
 use super::operator::{remove_section, write_section};
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
@@ -9,10 +11,10 @@ use crate::model::remote_site::{Change, REMOTE, RemoteSite};
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
 
-/// The time after the end of the faults at which an edit of before may still arrive, in ms.
+/// The time after the end of the faults during which an earlier edit may still arrive, in ms.
 const LATE_EDIT_MS: Millis = 40_000;
 
-/// The other site's clients write, and an exchange goes on.
+/// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
     world.remote.write(world.ctx.fresh());
     continue_exchange(world);
@@ -20,7 +22,7 @@ pub fn remote_writes(world: &mut World) {
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
 }
 
-/// Begins an exchange, in which this site leads for `ms`.
+/// Starts a role swap in which this site is the primary for `ms`.
 pub fn exchange(world: &mut World, ms: Millis) {
     let remote = &mut world.remote;
     if world.ctx.healed || remote.change != Change::None || !remote.writable {
@@ -31,7 +33,7 @@ pub fn exchange(world: &mut World, ms: Millis) {
     remove_section(world);
 }
 
-/// The operator goes on when the step before is seen to be done.
+/// Performs the operator's next step of the role swap once the previous step is complete.
 fn continue_exchange(world: &mut World) {
     let follows = newest(&world.hosts).and_then(|core| {
         let config = core.cluster().config.as_ref()?;
@@ -56,8 +58,8 @@ fn continue_exchange(world: &mut World) {
     remote_follows(world);
 }
 
-/// True when the other site has what the token of the demotion names, and our leader, a standby
-/// leader, has nothing that the other site lacks.
+/// Returns true if the other site has reached the position in the demotion token, and the local
+/// standby leader has no WAL that the other site lacks.
 fn remote_has_all(world: &World) -> bool {
     let token = newest(&world.hosts).and_then(|core| core.cluster().handover.clone());
     let reached = (world.remote.wal.timeline(), world.remote.wal.lsn());
@@ -75,7 +77,7 @@ fn promote_remote(world: &mut World, timeline: u32, text: &str) {
     world.remote.promote(timeline, world.ctx.fresh());
 }
 
-/// While we lead, the other site streams from our leader.
+/// Lets the other site stream from the local leader while this site is the primary.
 fn remote_follows(world: &mut World) {
     let led = matches!(world.remote.change, Change::Away(_) | Change::Returning);
     let leader = world.holder().filter(|_| led && world.remote.is_itself());
@@ -83,8 +85,9 @@ fn remote_follows(world: &mut World) {
     theirs.into_iter().for_each(|cluster| world.remote.follow(&cluster.wal));
 }
 
-/// The other site stops writing for good, and the operator takes the section out: until the
-/// cluster has heard of it, and again when an edit from before comes late from a stuck disk.
+/// Stops writes at the other site permanently and removes the `standby_cluster` section. The
+/// removal is repeated until the cluster has applied it, and again if an earlier edit arrives late
+/// from a stuck disk.
 pub fn hand_over(world: &mut World) {
     if !world.ctx.plan.standby {
         return;
@@ -103,8 +106,9 @@ pub fn hand_over(world: &mut World) {
     }
 }
 
-/// Promotes the other site by a mistake while this one leads. When it is noticed, this cluster is made
-/// to follow it again: what was acknowledged here since is given up.
+/// Promotes the other site by mistake while this site is the primary. Once that is noticed, this
+/// cluster follows the other site again and gives up the commits that it acknowledged in the
+/// meantime.
 pub fn both_write(world: &mut World) {
     if world.ctx.healed || !matches!(world.remote.change, Change::Away(_)) {
         return;
@@ -121,8 +125,9 @@ pub fn both_write(world: &mut World) {
     write_section(world);
 }
 
-/// Ends the mistake once no server here writes any more and our leader follows: there is one writer of
-/// the two sites again. A server that streams from there may do so since an earlier lead.
+/// Ends the split brain once no local server accepts writes and the local leader follows the other
+/// site. It is not enough that any server streams from there, because it may have done so since an
+/// earlier term as the leader.
 fn end_mistake(world: &mut World) {
     let writes = world.hosts.iter().any(|host| host.postgres.is_writable());
     let leader = world.holder().and_then(|at| world.hosts[at].postgres.server.as_ref());

@@ -1,4 +1,5 @@
-//! The clients: they write to every primary that lets them, and remember what was acknowledged.
+//! The simulated clients. They write to every primary that accepts writes and record the
+//! acknowledged commits.
 use std::collections::BTreeMap;
 
 use super::consumer::Consumer;
@@ -10,22 +11,22 @@ use surus_pure::problem::Problem;
 /// A commit that was acknowledged to a client.
 #[derive(Clone, Debug)]
 pub struct Commit {
-    /// The transaction.
+    /// The transaction ID.
     pub id: u64,
-    /// The index of its record in the WAL.
+    /// The index of the commit record in the WAL.
     pub index: usize,
-    /// The real time of the acknowledgement, in ms.
+    /// The real time of the acknowledgment, in ms.
     pub at: Millis,
-    /// The node that acknowledged it.
+    /// The node that acknowledged the commit.
     pub node: usize,
-    /// The epoch of that node's guard; 0 without one.
+    /// The epoch of that node's guard, or 0 if it had none.
     pub epoch: u64,
-    /// Synchronous mode was on and in force: this commit may never be lost.
+    /// Whether synchronous mode was in effect, so that this commit must never be lost.
     pub protected: bool,
 }
 
 impl Commit {
-    /// True when this history has the commit.
+    /// Returns true if `wal` contains the commit.
     pub fn is_in(&self, wal: &Wal) -> bool {
         wal.has(self.index, self.id)
     }
@@ -34,26 +35,26 @@ impl Commit {
 /// All clients of the cluster.
 #[derive(Debug, Default)]
 pub struct Client {
-    /// The commits that were acknowledged and not lost since, oldest first.
+    /// The commits that were acknowledged and have not been lost, oldest first.
     pub commits: Vec<Commit>,
-    /// Transactions that were begun.
+    /// Number of started transactions.
     pub writes: u64,
-    /// The last record that the client of the permanent slots has: its index and transaction.
-    /// `None` before the first.
+    /// The index and transaction of the last record that the client of the permanent slots has
+    /// received, or `None` before the first.
     pub archived: Option<(usize, u64)>,
-    /// The consumers of the permanent logical slots, by the names of these.
+    /// The consumers of the permanent logical slots, by slot name.
     pub consumers: BTreeMap<String, Consumer>,
-    /// The outcomes of proposals for which no flow waits, by their tickets: an operator's, or a test's.
+    /// The outcomes of proposals made by an operator or a test, for which no flow waits, by ticket.
     pub receipts: Vec<(u64, Result<Outcome, Problem>)>,
 }
 
 impl Client {
-    /// Withdraws the protection of commits that need not be kept any more.
+    /// Withdraws protection from the commits for which `is_kept` returns false.
     pub fn protect_only(&mut self, is_kept: impl Fn(&Commit) -> bool) {
         self.commits.iter_mut().for_each(|commit| commit.protected &= is_kept(commit));
     }
 
-    /// Withdraws the protection of every commit so far.
+    /// Withdraws protection from all commits so far.
     pub fn protect_nothing(&mut self) {
         self.protect_only(|_| false);
     }

@@ -1,36 +1,38 @@
-//! The consumer of a permanent logical slot: it remembers every change that it got.
+//! The consumer of a permanent logical slot, which records every change that it receives.
 //!
-//! Absent on purpose: a consumer that goes on from a position of its own. Up to PostgreSQL 16 such a one can miss
-//! what the next leader writes up to there (docs/replication.md).
+//! A consumer that resumes from a position it tracks itself is deliberately not modeled. Up to
+//! PostgreSQL 16, such a consumer can miss what the next leader writes before that position
+//! (docs/replication.md).
 use std::collections::BTreeSet;
 
 use crate::postgres::slots::LogicalSlot;
 use crate::postgres::wal::Wal;
 
-/// One consumer.
+/// A logical decoding consumer.
 #[derive(Debug, Default)]
 pub struct Consumer {
-    /// How often it has begun, each time with a copy of all that was there.
+    /// The number of times that the consumer has started, each time with a full copy of the data.
     pub begins: u64,
-    /// The node that it read from last, and the epoch of that lease; `None` before the first time.
+    /// The node that the consumer last read from and the epoch of its lease, or `None` before the
+    /// first read.
     pub served_by: Option<(usize, u64)>,
     received: BTreeSet<u64>,
 }
 
 impl Consumer {
-    /// Begins with a copy of everything before this slot.
+    /// Starts with a full copy of everything before the slot's position.
     pub fn begin(&mut self, slot: &LogicalSlot, wal: &Wal) {
         self.begins += 1;
         self.received.extend((0..slot.confirmed).filter_map(|at| wal.id(at)));
     }
 
-    /// Gets what follows in the first `end` records, and confirms it.
+    /// Receives and confirms the records from the slot's position up to `end`.
     pub fn read(&mut self, slot: &mut LogicalSlot, wal: &Wal, end: usize) {
         self.received.extend((slot.confirmed..end).filter_map(|at| wal.id(at)));
         slot.confirmed = slot.confirmed.max(end);
     }
 
-    /// True for a transaction that it got.
+    /// Returns true if the consumer has received the transaction.
     pub fn has(&self, id: u64) -> bool {
         self.received.contains(&id)
     }

@@ -1,4 +1,5 @@
-//! The daemon of a node: its consensus, its flows and their operations. A kill -9 ends all of it.
+//! A node's simulated daemon: its consensus machine, its flows and their operations. A kill -9
+//! destroys all of them.
 use std::collections::BTreeMap;
 
 use crate::driver::situation_inputs::Rest;
@@ -19,29 +20,29 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 use surus_pure::shared::Shared;
 
-/// An operation that is being done.
+/// A running operation.
 #[derive(Clone, Debug)]
 pub struct Work {
-    /// Tells this operation's timers from those of an earlier one.
+    /// Token that distinguishes this operation's timers from those of an earlier operation.
     pub token: u64,
-    /// The visit of the flow's state that began it.
+    /// The visit of the state that started the operation.
     pub visit: u64,
-    /// The operation; `None` while a child flow runs.
+    /// The operation, or `None` while a child flow runs.
     pub operation: Option<Operation>,
-    /// Polls so far.
+    /// The number of polls so far.
     pub polls: u32,
-    /// The real time until which nothing comes of it, in ms.
+    /// The real time in ms until which the operation hangs.
     pub hangs_until: Millis,
-    /// The ticket of the proposal that it waits for; `None` before there is one.
+    /// The ticket of the proposal that the operation waits for, or `None` before it has proposed.
     pub ticket: Option<u64>,
-    /// The postmaster on which it acts; `None` before it has begun to.
+    /// The generation of the postmaster on which the operation acts, or `None` before it has acted.
     pub generation: Option<u64>,
     /// The state of a wait for the candidate of a switchover.
     pub(crate) candidate_wait: CandidateWait,
 }
 
 impl Work {
-    /// An operation that has just begun.
+    /// Creates an operation that has just started.
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
         let (polls, hangs_until, ticket, generation) = (0, 0, None, None);
         let candidate_wait = CandidateWait::default();
@@ -51,67 +52,72 @@ impl Work {
 
 /// The result of one poll of an operation.
 pub enum Progress {
-    /// It is done.
+    /// The operation succeeded.
     Done(Report),
-    /// It has failed, for this reason.
+    /// The operation failed.
     Failed(Problem),
-    /// It goes on: the next poll is so many ms later.
+    /// The operation continues and is polled again after this many ms.
     Again(Millis),
 }
 
 impl Progress {
-    /// A failure, for this reason.
+    /// Creates a failure with the given reason.
     pub fn failed(problem: &str) -> Progress {
         Progress::Failed(problem.into())
     }
 }
 
-/// One flow, and the work of its present state.
+/// A running flow and the operation of its current state.
 pub struct RunningFlow {
-    /// Never used twice.
+    /// A serial number that is unique within the run.
     pub serial: u64,
-    /// The flow's machine, and the rules by which it runs its child.
+    /// The flow's machine and the supervision rules for its child.
     pub frame: Frame,
-    /// The operation or child of the present state; `None` when the state has none.
+    /// The operation or child flow of the current state, or `None` if the state has neither.
     pub work: Option<Work>,
 }
 
 /// A running daemon.
 pub struct Daemon {
-    /// Its part in the consensus.
+    /// The node's consensus machine.
     pub core: Consensus,
-    /// The node's own flow first, each child behind its parent.
+    /// The running flows: the node flow first, and each child after its parent.
     pub flows: Vec<RunningFlow>,
-    /// The facts that it published last; `None` before the first.
+    /// The most recently published facts, or `None` before the first.
     pub published: Option<Shared<Facts>>,
-    /// The operator's requests that are not fulfilled yet.
+    /// The operator's pending requests.
     pub requests: OperatorRequests,
-    /// Steps of all flows in this life, their beginnings included.
+    /// The number of steps of all flows in this incarnation, including flow starts.
     pub steps: u64,
-    /// The last situation that moved no flow.
+    /// The last situation that caused no transition.
     pub rested_in: Option<Rest>,
-    /// The flows will be given the situation in a moment.
+    /// Whether delivery of the situation to the flows is already scheduled.
     pub notify_is_due: bool,
-    /// Number of our last lease whose deadline has moved in this life; 0: none has.
+    /// The epoch of this node's last lease whose deadline changed in this incarnation, or 0 if
+    /// there is none.
     pub lease_epoch: u64,
-    /// The time on the host's clock at which `pre_promote` failed last; `None`: it did not in this life.
+    /// The host time of the last `pre_promote` failure, or `None` if there was none in this
+    /// incarnation.
     pub pre_promote_failed: Option<Millis>,
-    /// The time on the host's clock since which a write beside the WAL waits for the disk; `None`: none does.
+    /// The host time since which a test write next to the WAL has been waiting for the disk, or
+    /// `None` if none is waiting.
     pub write_waits_since: Option<Millis>,
-    /// A timeline, and the synchronous_standby_names that were set before anything was acknowledged on it.
+    /// A timeline and the synchronous_standby_names that were set before any commit was
+    /// acknowledged on it.
     pub first_names: Option<(u32, String)>,
-    /// The epoch of the last leader that was heard of in this life, and its furthest position.
+    /// The epoch and highest position of the last leader that reported in this incarnation.
     pub leader_at: (u64, Lsn),
     /// The slots that neither a member nor the configuration claims.
     pub orphans: Orphans,
-    /// The same as the check counts them, by its own rules: since when (the host's clock, in ms).
+    /// The unclaimed slots as the check independently tracks them, each with the host time in ms
+    /// since which it has been unclaimed.
     pub unclaimed: BTreeMap<String, Millis>,
-    /// The restarts by which copies of logical slots take effect.
+    /// The restarts that make copies of logical slots take effect.
     pub restarts: Restarts,
 }
 
 impl Daemon {
-    /// A daemon that has just been started.
+    /// Creates a daemon that has just started.
     pub fn new(core: Consensus) -> Daemon {
         Daemon {
             core,
@@ -132,27 +138,29 @@ impl Daemon {
         }
     }
 
-    /// The index of a flow; `None` when it has ended.
+    /// Returns the index of a flow, or `None` if it has finished.
     pub fn level(&self, serial: u64) -> Option<usize> {
         self.flows.iter().position(|flow| flow.serial == serial)
     }
 
-    /// The state of the node's own flow; `None` before it has begun.
+    /// Returns the state of the node flow, or `None` before it has started.
     pub fn state(&self) -> Option<State> {
         self.flows.first().and_then(|flow| State::from_text(flow.frame.machine().state()))
     }
 
-    /// Index of the entry that ended the last lease whose leader this standby has left; 0: it left none.
+    /// Returns the index of the entry that ended the last lease whose leader this standby detached
+    /// from, or 0 if there is none.
     pub fn detached_at(&self) -> u64 {
         self.node().map_or(0, |node| node.detached_at)
     }
 
-    /// The timeline that the last promotion could not begin here; 0: it did not fail.
+    /// Returns the timeline that this node's last promotion failed to create, or 0 if it did not
+    /// fail.
     pub fn failed_timeline(&self) -> u32 {
         self.node().map_or(0, |node| node.failed_timeline)
     }
 
-    /// The timeline on which this node led last; 0: none is known.
+    /// Returns the timeline on which this node was last the leader, or 0 if none is known.
     pub fn led_on(&self) -> u32 {
         self.node().map_or(0, |node| node.led_on)
     }
@@ -162,18 +170,19 @@ impl Daemon {
         machine.downcast_ref::<Machine<Node>>().map(Machine::knowledge)
     }
 
-    /// The last situation that moved no flow, if none has moved since: it would move none again. A flow's step follows
-    /// from its state, its knowledge and the situation alone.
+    /// Returns the last situation that caused no transition, if no flow has taken a step since.
+    /// That situation would again cause none, because a step depends only on the flow's state, its
+    /// knowledge and the situation.
     pub fn rest(&self) -> Option<&Rest> {
         self.rested_in.as_ref().filter(|rest| rest.steps == self.steps)
     }
 
-    /// True while a copy is being made.
+    /// Returns true while a replica build is running.
     pub fn builds(&self) -> bool {
         self.flows.iter().any(|flow| flow.frame.machine().flow() == ReplicaBuild::ID)
     }
 
-    /// Notes how far the leader is, as it was just heard.
+    /// Records the leader's most recently reported position.
     pub fn note_leader(&mut self, epoch: u64, position: Lsn) {
         let before = if self.leader_at.0 == epoch { self.leader_at.1 } else { Lsn(0) };
         self.leader_at = (epoch, before.max(position));

@@ -1,8 +1,10 @@
-//! A node's disk: the Raft log, the founding record and the journal, and what of them a crash leaves.
+//! A node's simulated disk: the Raft log, the cluster formation record and the journal, and what
+//! survives a crash.
 //!
-//! A write of the log becomes durable some time after it was asked for; a power cut loses what was
-//! not, a killed daemon may. The journal and the founding record are flushed before anything follows, as
-//! in production: there the interesting moments are right before and right after.
+//! A Raft log write becomes durable some time after it is requested. A power loss discards pending
+//! writes, and killing the daemon may discard them. As in production, the journal and the formation
+//! record are flushed before any effect, so their interesting crash points are just before and just
+//! after the write.
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
@@ -20,47 +22,47 @@ use surus_pure::machine::any::{AnyJournal, JournalEntry};
 /// The durable part of the Raft log.
 #[derive(Clone, Debug, Default)]
 pub struct DurableLog {
-    /// Term, vote and commit; `None` before the first write.
+    /// The term, vote and commit index, or `None` before the first write.
     pub hard_state: Option<HardState>,
     snapshot: Option<Snapshot>,
-    /// The entries behind the snapshot, by their indexes.
+    /// The entries after the snapshot, by index.
     pub entries: BTreeMap<u64, Entry>,
 }
 
-/// The fate of the next record of the journal.
+/// What happens when the next journal record is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JournalFate {
-    /// It is written.
+    /// The write succeeds.
     Well,
     /// The daemon dies before the record is durable.
     DiesBefore,
     /// The daemon dies after the record is durable, before any effect.
     DiesAfter,
-    /// The disk refuses: the node fences itself.
+    /// The write fails, and the node fences itself.
     Refuses,
 }
 
 /// The state directory.
 #[derive(Debug)]
 pub struct Disk {
-    /// The founding record, durable at once.
+    /// The cluster formation record, which is durable immediately.
     pub founding_record: FoundingRecord,
     /// The Raft log.
     pub log: DurableLog,
-    /// Writes that were asked for and are not durable yet.
+    /// Requested writes that are not durable yet.
     pub unflushed: VecDeque<LogWrite>,
     /// The last record of every flow.
     pub journal: BTreeMap<&'static str, JournalEntry>,
-    /// The notes on logical slots.
+    /// The state file for logical slots.
     pub slots: Notes,
-    /// The id of a copy that accepted writes beside the leader, and the timeline; `None`: none did.
+    /// The ID and timeline of a copy that accepted writes as a second primary, if there was one.
     pub beside: Option<(u64, u32)>,
-    /// The fate of the next record.
+    /// What happens to the next journal record.
     pub fate: JournalFate,
-    /// Writes wait while this is set.
+    /// Whether writes are blocked.
     pub stuck: bool,
-    /// Flows and records with their inputs; `None` where the run's history is not wanted.
+    /// All records with their flows and inputs, or `None` if the run's history is not recorded.
     pub recorded: Option<Vec<(&'static str, Value)>>,
 }
 
@@ -71,7 +73,7 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// An empty state directory.
+    /// Creates an empty state directory.
     pub fn new() -> Disk {
         Disk {
             founding_record: FoundingRecord::default(),
@@ -86,20 +88,22 @@ impl Disk {
         }
     }
 
-    /// The last record of a flow as a restarted daemon reads it; `None`: it has none.
+    /// Returns a flow's last record as a restarted daemon would read it, or `None` if there is
+    /// none.
     pub fn last_record(&self, flow: &str) -> Option<Value> {
         let entry = self.journal.get(flow)?;
         Some(entry.value.read().expect("a record is plain data"))
     }
 
-    /// Makes the oldest waiting write durable; its number, or `None` when none waits.
+    /// Makes the oldest pending write durable and returns its number, or `None` if no write is
+    /// pending.
     pub fn flush_one(&mut self) -> Option<u64> {
         let write = self.unflushed.pop_front()?;
         self.log.apply(&write);
         Some(write.number)
     }
 
-    /// Crashes: the first `survive` of the waiting writes are found on the disk all the same.
+    /// Simulates a crash in which only the first `survive` pending writes reach the disk.
     pub fn crash(&mut self, survive: usize) {
         for _ in 0..survive.min(self.unflushed.len()) {
             self.flush_one();
@@ -107,7 +111,8 @@ impl Disk {
         self.unflushed.clear();
     }
 
-    /// The log as a restarted daemon reads it; none if this node was never in a group.
+    /// Returns the Raft log as a restarted daemon would read it, or `None` if this node never
+    /// belonged to a Raft cluster.
     pub fn read_log(&self) -> Option<MemoryLog> {
         let log = &self.log;
         let snapshot = match (&log.snapshot, self.founding_record.first_snapshot()) {
@@ -123,7 +128,8 @@ impl Disk {
 }
 
 impl DurableLog {
-    /// A log that begins with this state, these voters and these learners.
+    /// Returns a Raft log that starts from a snapshot with this state, these voters and these
+    /// learners.
     pub fn standing(
         state: &ClusterState,
         term: u64,
@@ -155,7 +161,7 @@ impl DurableLog {
             self.snapshot = Some(snapshot);
         }
         if let Some((first, ..)) = write.entries.first() {
-            // As a rule there is none. `split_off` would make a new tree all the same.
+            // There is usually no such entry, and `split_off` would allocate a new tree regardless.
             while self.entries.last_key_value().is_some_and(|(at, _)| at >= first) {
                 self.entries.pop_last();
             }
@@ -168,7 +174,7 @@ impl DurableLog {
         }
     }
 
-    /// The last durable index.
+    /// Returns the last durable index.
     pub fn last(&self) -> u64 {
         let snapshot = self.snapshot.as_ref().map_or(0, |s| s.get_metadata().index);
         self.entries.keys().next_back().copied().unwrap_or(0).max(snapshot)
@@ -181,7 +187,7 @@ fn parsed<M: protobuf::Message>(bytes: &[u8]) -> M {
     message
 }
 
-/// The journal, as a step sees it.
+/// The journal interface that steps write to.
 impl AnyJournal for Disk {
     fn append(&mut self, entry: JournalEntry) -> io::Result<()> {
         let fate = std::mem::replace(&mut self.fate, JournalFate::Well);
@@ -204,7 +210,7 @@ impl AnyJournal for Disk {
 }
 
 impl JournalFate {
-    /// The fate that led to this error of the journal.
+    /// Returns the injected fate that caused this journal error.
     pub fn of(error: &io::Error) -> Option<JournalFate> {
         error.get_ref()?.downcast_ref().copied()
     }

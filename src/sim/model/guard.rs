@@ -1,5 +1,5 @@
-//! The guard as `safety.md` has it: beside a PostgreSQL that may write, with a deadline on the
-//! host's own clock. It outlives the daemon, and it needs up to half a second to kill.
+//! The simulated guard. It runs next to a PostgreSQL that may accept writes and has a deadline on
+//! the host's clock. It outlives the daemon and takes up to half a second to kill PostgreSQL.
 use super::watchdog::Watchdog;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
@@ -9,88 +9,94 @@ use surus_pure::guard::Grant;
 
 /// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and load).
 pub const KILL_MS_MAX: Millis = 500;
-/// The time within which a guard that has slept past its deadline is scheduled, and kills, in ms.
+/// The time in ms within which a guard that was suspended past its deadline is scheduled and kills
+/// PostgreSQL.
 const WAKING_MS: Millis = KILL_MS_MAX + 50;
 
 /// A guard process.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GuardProcess {
-    /// The page that it shares with the daemon; the deadline is on the host's own clock.
+    /// The page that the guard shares with the daemon. Its deadline is on the host's clock.
     pub page: Grant,
-    /// The full epoch for which it was armed.
+    /// The full epoch for which the guard was armed.
     pub epoch: u64,
-    /// The deadline has passed and the kill is under way: nothing calls it back.
+    /// Whether the deadline has passed and the kill is in progress. The kill cannot be canceled.
     pub fires: bool,
-    /// It has killed, and kills every new server, until it is disarmed or its deadline moves on.
+    /// Whether the guard has killed PostgreSQL. It then kills every new server until it is disarmed
+    /// or its deadline is extended.
     pub spent: bool,
-    /// Its state directory was lost: no daemon knows of it.
+    /// Whether the guard's state directory was lost, so that no daemon knows about it.
     pub stray: bool,
-    /// Tells this process's timers from those of an earlier one.
+    /// Incarnation number that distinguishes this process's timers from an earlier guard's timers.
     pub life: u64,
 }
 
 impl GuardProcess {
-    /// A guard that is armed for this epoch until `deadline` (the host's own clock, in ms).
+    /// Creates a guard that is armed for this epoch until `deadline`, in ms on the host's clock.
     pub fn new(epoch: u64, deadline: Millis, life: u64) -> GuardProcess {
         let page = Grant::new(epoch, deadline);
         GuardProcess { page, epoch, fires: false, spent: false, stray: false, life }
     }
 
-    /// The deadline on the host's own clock, in ms.
+    /// Returns the deadline in ms on the host's clock.
     pub fn deadline(&self) -> Millis {
         self.page.deadline()
     }
 }
 
-/// The guard of one host's PostgreSQL, and the time until which it might let it write.
+/// The guard of one host's PostgreSQL, and the time until which it might allow writes.
 pub struct Guard {
     at: usize,
     clock: Clock,
-    /// The process; `None` while the guard is not armed.
+    /// The guard process, or `None` while the guard is not armed.
     pub process: Option<GuardProcess>,
-    /// The epoch of the last lease, and the real time until which a slow guard might have let
-    /// PostgreSQL write under it; `None` when nothing runs.
+    /// The epoch of the last lease and the real time until which a slow guard might have allowed
+    /// writes under it, or `None` if nothing is running.
     pub right_until: Option<(u64, Millis)>,
-    /// The real time from which on the daemon knows the guard that an earlier life left armed.
+    /// The real time at which the daemon discovers a guard that an earlier incarnation left armed.
     pub found_at: Millis,
     /// The real time until which a host that was suspended past the deadline may not have scheduled
     /// its guard yet.
     pub waking_until: Millis,
-    /// The open watchdog device behind it; `None` where the plan has none, or no leader needs it.
+    /// The open watchdog device that backs up the guard, or `None` if the plan has no watchdog or
+    /// no leader needs it.
     pub watchdog: Option<Watchdog>,
 }
 
 impl Guard {
-    /// No guard, on the host with this number and this clock.
+    /// Creates the unarmed guard state of host `at`.
     pub fn new(at: usize, clock: Clock) -> Guard {
         let (process, right_until, watchdog) = (None, None, None);
         Guard { at, clock, process, right_until, found_at: 0, waking_until: 0, watchdog }
     }
 
-    /// The epoch for which a guard stands there, whatever its deadline says.
+    /// Returns the epoch of the guard process, regardless of its deadline.
     pub fn epoch(&self) -> Option<u64> {
         self.process.as_ref().map(|process| process.epoch)
     }
 
-    /// The epoch and the deadline (the host's own clock, in ms) for which the guard is armed, unless it kills already.
+    /// Returns the epoch and the deadline (in ms on the host's clock) of an armed guard, unless it
+    /// has already fired.
     pub fn armed(&self) -> Option<(u64, Millis)> {
         let process = self.process.as_ref().filter(|process| !process.fires);
         process.map(|process| (process.epoch, process.deadline()))
     }
 
-    /// The epoch for which the guard is armed, if its deadline is ahead: the operations that lead to
-    /// writes refuse to begin without, whatever a resumed flow believes.
+    /// Returns the epoch for which the guard is armed, if its deadline has not passed. Operations
+    /// that enable writes refuse to start without it, regardless of what a resumed flow assumes.
     pub fn armed_epoch(&self, now: Millis) -> Option<u64> {
         let (epoch, deadline) = self.armed()?;
         (self.clock.at(now) < deadline).then_some(epoch)
     }
 
-    /// True when the daemon knows of every guard here: none of an earlier life is left over.
+    /// Returns true if the daemon knows about every guard on this host, so that no guard of an
+    /// earlier incarnation is unaccounted for.
     pub fn is_bound(&self, now: Millis) -> bool {
         now >= self.found_at && !self.process.as_ref().is_some_and(|process| process.stray)
     }
 
-    /// Moves the deadline, as the daemon does when its lease is renewed. A lease that is gone moves nothing.
+    /// Moves the deadline, as the daemon does when its lease is renewed. A lease that has ended has
+    /// no effect.
     pub fn move_deadline(&mut self, runs: bool, epoch: u64, deadline: Millis, ctx: &mut Context) {
         let (local, known) = (self.clock.at(ctx.now), ctx.now >= self.found_at);
         let Some(process) = self.process.as_mut().filter(|_| known) else { return };
@@ -108,10 +114,11 @@ impl Guard {
         }
     }
 
-    /// Notes until when this guard may let its PostgreSQL write, in real time, its kill included.
+    /// Records the real time until which this guard may allow writes, including the time that the
+    /// kill takes.
     pub fn note_right(&mut self, runs: bool, ctx: &Context) {
         let Some(process) = self.process.as_ref().filter(|p| !p.fires && runs) else { return };
-        // Of a host that has just gone on nothing is expected any more.
+        // The allowance of a host that has just resumed is not extended.
         let now = if ctx.now < self.waking_until { 0 } else { ctx.now };
         let until = self.clock.when(process.deadline()).max(now) + KILL_MS_MAX;
         self.right_until = Some((process.epoch, until));
@@ -126,7 +133,8 @@ impl Guard {
         ctx.on_host(self.at, wait, HostEvent::GuardWake { guard: process.life });
     }
 
-    /// The timer of this guard process ended: it kills, or waits for a deadline that has moved.
+    /// Handles the timer of this guard process. The guard either kills PostgreSQL or waits for its
+    /// extended deadline.
     pub fn wake(&mut self, life: u64, runs: bool, ctx: &mut Context) {
         let local = self.clock.at(ctx.now);
         let Some(process) = self.process.as_mut().filter(|p| p.life == life) else { return };
@@ -142,7 +150,8 @@ impl Guard {
         ctx.on_host(self.at, took, HostEvent::GuardKill { guard: life });
     }
 
-    /// The kill of this guard process succeeds; false when it was called off.
+    /// Completes the kill of this guard process. Returns false if that guard no longer exists or is
+    /// not firing.
     pub fn has_killed(&mut self, life: u64) -> bool {
         let process = self.process.as_mut().filter(|p| p.life == life && p.fires);
         let kills = process.is_some();
@@ -150,7 +159,7 @@ impl Guard {
         kills
     }
 
-    /// A server has just been started: a guard whose deadline has passed kills it.
+    /// Handles a server start. A guard whose deadline has passed kills the new server.
     pub fn notice_server(&mut self, ctx: &mut Context) {
         let spent = self.process.as_ref().filter(|process| process.spent);
         if let Some(guard) = spent.map(|process| process.life) {
@@ -159,7 +168,8 @@ impl Guard {
         }
     }
 
-    /// The suspended host goes on: a guard whose deadline has passed meanwhile is not scheduled yet.
+    /// Handles the resumption of a suspended host. A guard whose deadline has passed in the
+    /// meantime is not scheduled immediately.
     pub fn go_on(&mut self, now: Millis) {
         let local = self.clock.at(now);
         if self.process.as_ref().is_some_and(|p| p.fires || p.page.is_over(local)) {
@@ -167,7 +177,8 @@ impl Guard {
         }
     }
 
-    /// Ends the guard, and closes the device behind it: nothing here can write any more.
+    /// Terminates the guard and closes its watchdog device, once nothing on this host can accept
+    /// writes.
     pub fn disarm(&mut self) {
         (self.process, self.right_until, self.watchdog) = (None, None, None);
     }

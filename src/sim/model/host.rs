@@ -1,8 +1,7 @@
-//! A host: its clock, disk, PostgreSQL and guard, and perhaps a daemon.
+//! A simulated host: its clock, disk, PostgreSQL, guard and optional daemon.
 //!
-//! Everything here concerns one host alone. What hosts do to each other is above: in the
-//! [network](super::network), in [replication](super::replication) and in the
-//! [consensus](super::consensus).
+//! This module covers a single host only. Interactions between hosts are in the higher layers:
+//! [network](super::network), [replication](super::replication) and [consensus](super::consensus).
 use std::collections::{BTreeSet, VecDeque};
 
 use super::daemon::{Daemon, RunningFlow};
@@ -24,77 +23,80 @@ use surus_pure::flow::node::State;
 
 mod guard;
 
-/// The polls of the host's PostgreSQL: one at a time, unless an operation cannot wait.
+/// The state of the polls of the host's PostgreSQL. Polls run one at a time, unless an operation
+/// cannot wait.
 #[derive(Default)]
 pub struct Polls {
-    /// Number of the last facts that were published.
+    /// The serial number of the last published facts.
     pub facts_serial: u64,
-    /// True while a regular poll is under way.
+    /// True while a regular poll is in progress.
     pub is_polling: bool,
-    /// The order in which polls began.
+    /// The order in which polls started.
     pub sequence: PollSequence,
-    /// The arbiter's rounds that want a poll when the present one is over; 0 for a regular poll.
+    /// The arbiter rounds that need a poll after the current one finishes. Round 0 is a regular
+    /// poll.
     pub wanted: BTreeSet<u64>,
 }
 
-/// One machine of the cluster.
+/// One host of the cluster.
 pub struct Host {
-    /// The number of its node, from 0.
+    /// The node number, starting at 0.
     pub at: usize,
-    /// Its identity in Raft, which changes with each state directory.
+    /// The Raft ID, which changes with each new state directory.
     pub raft_id: u64,
     /// The node's name.
     pub name: String,
-    /// The member as the node's file describes it.
+    /// The member as the node's configuration file describes it.
     pub member: Member,
-    /// The host's own clock.
+    /// The host's clock.
     pub clock: Clock,
     /// The state directory.
     pub disk: Disk,
-    /// The data directory and the server on it.
+    /// The data directory and its server.
     pub postgres: Postgres,
     /// The guard of that server.
     pub guard: Guard,
-    /// The daemon; `None` when it does not run.
+    /// The daemon, or `None` if it is not running.
     pub daemon: Option<Daemon>,
-    /// Boots so far.
+    /// The number of boots so far.
     pub boot: u64,
-    /// False while the power is cut.
+    /// False while the power is off.
     pub powered: bool,
-    /// True while the daemon has a SIGSTOP.
+    /// True while the daemon is stopped by SIGSTOP.
     pub frozen: bool,
-    /// True while the daemon stays stopped: by the operator, or because the host is not there yet.
+    /// True while the daemon must stay down, because the operator stopped it or the host does not
+    /// exist yet.
     pub is_away: bool,
-    /// Events that wait until the suspended host goes on.
+    /// Events that are deferred until the suspended host resumes.
     pub sleeping: VecDeque<Event>,
-    /// Events that wait until the daemon, or its disk, goes on.
+    /// Events that are deferred until the daemon or its disk resumes.
     pub stalled: VecDeque<Event>,
     /// The polls of PostgreSQL.
     pub polls: Polls,
-    /// The real time until which another program has PostgreSQL's port, in ms.
+    /// The real time in ms until which another process occupies PostgreSQL's port.
     pub port_taken_until: Millis,
-    /// The real time until which a standby that starts leaves a part of its WAL unreplayed, in ms.
+    /// The real time in ms until which a starting standby leaves part of its WAL unreplayed.
     pub replay_delayed_until: Millis,
-    /// Operations that will fail at once.
+    /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
-    /// Operations after them that will hang.
+    /// The number of subsequent operations that will hang.
     pub operations_to_hang: u64,
-    /// Records that its copy stays behind its upstream, for as long as faults last.
+    /// The number of records by which this standby lags its upstream server while faults last.
     pub held_back: usize,
 }
 
-/// The identity in Raft of a node's first state directory.
+/// Returns the Raft ID of a node's first state directory.
 pub fn raft_id(node: usize) -> u64 {
     100 + node as u64
 }
 
-/// The key that was drawn with this Raft id.
+/// Returns the node key that was generated together with this Raft ID.
 pub fn key_of(raft_id: u64) -> NodeKey {
     NodeKey(std::array::from_fn(|at| raft_id.to_be_bytes()[at % 8]))
 }
 
 impl Host {
-    /// A host that was never switched on.
+    /// Creates a host that has never been started.
     pub fn new(at: usize, plan: &Plan, rng: &mut Rng) -> Host {
         let name = plan.name_of(at);
         let member = Member {
@@ -132,37 +134,37 @@ impl Host {
         }
     }
 
-    /// The time on the host's own clock, in ms.
+    /// Returns the time on the host's clock, in ms.
     pub fn local(&self, ctx: &Context) -> Millis {
         self.clock.at(ctx.now)
     }
 
-    /// True while the disk under the data directory takes no writes.
+    /// Returns true while the disk that holds the data directory blocks writes.
     pub fn data_is_stuck(&self, ctx: &Context) -> bool {
         self.disk.stuck && ctx.plan.one_disk
     }
 
-    /// The state of the node's own flow; `None` without one.
+    /// Returns the state of the node flow, or `None` if it is not running.
     pub fn state(&self) -> Option<State> {
         self.daemon.as_ref().and_then(Daemon::state)
     }
 
-    /// True when the data directory holds the cluster that this node knows of; `None` where one of the
-    /// two is not known.
+    /// Returns whether the data directory contains the cluster that this node knows, or `None` if
+    /// either system identifier is unknown.
     pub fn holds_known_cluster(&self) -> Option<bool> {
         let ours = self.postgres.cluster()?.system_identifier.to_string();
         let known = self.daemon.as_ref()?.core.cluster().system_identifier()?;
         Some(ours == known)
     }
 
-    /// The time between two HA cycles, in ms.
+    /// Returns the interval between HA loop iterations, in ms.
     pub fn loop_wait_ms(&self, ctx: &Context) -> Millis {
         let core = self.daemon.as_ref().map(|daemon| &daemon.core);
         let known = core.filter(|core| core.cluster().config.is_some());
         known.map_or(ctx.plan.loop_wait_ms, |core| core.dynamic().loop_wait_ms)
     }
 
-    /// The first message of the daemon on a new connection.
+    /// Returns the handshake message that the daemon sends on a new connection.
     pub fn greeting(&self) -> Option<Greeting> {
         let record = self.daemon.as_ref()?.core.founding_record();
         Some(Greeting {
@@ -180,7 +182,7 @@ impl Host {
         })
     }
 
-    /// True when the daemon here takes another for the one that it says it is.
+    /// Returns true if this host's daemon accepts the identity of `other`.
     pub fn knows(&self, other: &Host) -> bool {
         let keys = self.daemon.as_ref().map(|daemon| daemon.core.known_keys());
         let key = other.member.key.as_slice();
@@ -189,12 +191,13 @@ impl Host {
 
     // ---- the daemon
 
-    /// One of the daemon's flows; `None` when it has ended.
+    /// Returns one of the daemon's flows, or `None` if it has finished.
     pub fn flow(&mut self, serial: u64) -> Option<&mut RunningFlow> {
         self.daemon.as_mut()?.flows.iter_mut().find(|flow| flow.serial == serial)
     }
 
-    /// Gives the flows the situation in a moment, once for several changes.
+    /// Schedules delivery of the situation to the flows. Several changes are coalesced into one
+    /// delivery.
     pub fn notify_soon(&mut self, ctx: &mut Context) {
         let wait = ctx.rng.between(1, 12);
         let Some(daemon) = &mut self.daemon else { return };
@@ -203,19 +206,19 @@ impl Host {
         }
     }
 
-    /// Delivers, in order, the events that waited for the daemon.
+    /// Delivers the events that were deferred for the daemon, in order.
     pub fn deliver_stalled(&mut self, ctx: &mut Context) {
         self.stalled.drain(..).for_each(|event| ctx.after(0, event));
     }
 
-    /// Lets a frozen daemon go on.
+    /// Resumes a frozen daemon.
     pub fn thaw(&mut self, ctx: &mut Context) {
         if std::mem::take(&mut self.frozen) {
             self.deliver_stalled(ctx);
         }
     }
 
-    /// Ends the daemon as kill -9 does: of the writes under way some may have reached the disk.
+    /// Terminates the daemon as kill -9 does. Some of the pending writes may still reach the disk.
     pub fn kill_daemon(&mut self, why: &str, network: &mut Network, ctx: &mut Context) {
         if self.daemon.is_none() {
             return;
@@ -229,9 +232,9 @@ impl Host {
         network.close_connections(self.at, ctx);
     }
 
-    // ---- the machine
+    // ---- the host
 
-    /// Cuts the power: nothing that was not flushed remains, nothing runs.
+    /// Cuts the power, which stops all processes and loses all unflushed data.
     pub fn cut_power(&mut self, network: &mut Network, ctx: &mut Context) {
         ctx.log(self.at, "the power is cut");
         if ctx.plan.silent_power_cuts {
@@ -248,7 +251,7 @@ impl Host {
         self.postgres.end(false);
     }
 
-    /// Switches the power on again; the daemon is started with the machine.
+    /// Restores the power. The daemon starts at boot.
     pub fn give_power(&mut self, ctx: &mut Context) {
         self.powered = true;
         ctx.outages.end(self.at, ctx.now);
@@ -256,9 +259,9 @@ impl Host {
         ctx.on_host(self.at, wait, HostEvent::StartDaemon);
     }
 
-    /// Lets a suspended host go on, everything at once. A server that its guard should have stopped
-    /// meanwhile lives until the guard is scheduled: for that moment P1 rests on a watchdog device, and
-    /// P2 on synchronous mode.
+    /// Resumes all processes of a suspended host together. A server that its guard should have
+    /// stopped in the meantime keeps running until the guard is scheduled. For that moment, P1
+    /// depends on a watchdog device and P2 on synchronous mode.
     pub fn wake(&mut self, network: &mut Network, ctx: &mut Context) {
         if !network.is_asleep(self.at) {
             return;
@@ -269,10 +272,10 @@ impl Host {
         self.deliver_stalled(ctx);
     }
 
-    /// Makes the oldest write of the Raft log durable.
+    /// Makes the oldest pending Raft log write durable.
     pub fn flush_log(&mut self, boot: u64, ctx: &mut Context) {
         if self.boot != boot || self.disk.stuck {
-            return; // a stuck write is finished when the disk goes on
+            return; // a stuck write completes when the disk resumes
         }
         if let Some(number) = self.disk.flush_one().filter(|number| *number != 0) {
             let input = Box::new(Input::Persisted { number });
@@ -280,7 +283,7 @@ impl Host {
         }
     }
 
-    /// Lets a stuck disk go on: waiting writes become durable, one after the other.
+    /// Resumes a stuck disk. Pending writes become durable one after another.
     pub fn unstick(&mut self, ctx: &mut Context) {
         self.disk.stuck = false;
         for turn in 0..self.disk.unflushed.len() as u64 {

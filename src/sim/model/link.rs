@@ -1,26 +1,26 @@
-//! The quality of the links between hosts: how late messages arrive, how many are lost or doubled.
+//! The quality of the links between hosts: message delay, loss and duplication.
 use serde::{Deserialize, Serialize};
 
 use crate::engine::rng::Rng;
 use surus_pure::cluster::Millis;
 
-/// The behaviour of every link between two hosts, until all faults have ended.
+/// The behavior of every link between two hosts until all faults have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkProfile {
-    /// The shortest time that a message takes, in ms.
+    /// The minimum message delay in ms.
     pub delay_min: Millis,
-    /// The longest time that a message takes, in ms, unless it is late.
+    /// The maximum message delay in ms, except for late messages.
     pub delay_max: Millis,
-    /// Messages in a thousand that never arrive.
+    /// Lost messages per thousand.
     pub lost: u64,
-    /// Messages in a thousand that arrive twice.
+    /// Duplicated messages per thousand.
     pub doubled: u64,
-    /// Messages in a thousand that are so late that others overtake them.
+    /// Messages per thousand that are delayed enough to be reordered.
     pub late: u64,
 }
 
-/// A link that loses nothing and keeps the order.
+/// A link that neither loses nor reorders messages.
 pub const FAIR: LinkProfile =
     LinkProfile { delay_min: 1, delay_max: 4, lost: 0, doubled: 0, late: 0 };
 
@@ -31,7 +31,7 @@ impl Default for LinkProfile {
 }
 
 impl LinkProfile {
-    /// The delay of each copy of one message, in ms; none when it is lost.
+    /// Returns the delay in ms of each copy of one message. A lost message has no copies.
     pub fn delays(&self, rng: &mut Rng) -> [Option<Millis>; 2] {
         if rng.in_thousand(self.lost) {
             return [None; 2];

@@ -1,5 +1,4 @@
-//! The network between hosts: the links that are cut, the hosts that are suspended, and the connections
-//! between daemons.
+//! The simulated network: partitioned links, suspended hosts and the connections between daemons.
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::link::{FAIR, LinkProfile};
@@ -10,42 +9,43 @@ use surus_pure::cluster::Millis;
 use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{Greeting, PeerMessage};
 
-/// The longest wait for a greeting on a new connection, in ms.
+/// The maximum delay of the handshake on a new connection, in ms.
 const GREETING_MS: Millis = 2;
 
-/// The address at which a node's daemon listens for its peers, as the files of all others have it.
+/// Returns a node's Raft address as it appears in the other nodes' configuration files.
 pub fn addr_of(node: usize) -> String {
     format!("10.0.0.{}:2380", node + 1)
 }
 
-/// The address of a node's daemon after it has moved, which stands in no other file.
+/// Returns a node's Raft address after it has moved, which no other configuration file contains.
 pub fn next_addr_of(node: usize) -> String {
     format!("10.0.0.{}:2381", node + 1)
 }
 
-/// The node that listens at this address.
+/// Returns the node that listens at this address.
 pub fn node_of(addr: &str) -> usize {
     let number = addr.strip_prefix("10.0.0.").and_then(|rest| rest.split_once(':'));
     let number = number.and_then(|(number, _)| number.parse::<usize>().ok());
     number.expect("addresses are made here") - 1
 }
 
-/// All links between hosts, and what uses them.
+/// All links between hosts and the connections over them.
 #[derive(Debug)]
 pub struct Network {
     link_profile: LinkProfile,
-    /// Nothing gets from the first to the second.
+    /// The partitioned links, as (sender, receiver).
     cut: BTreeSet<(usize, usize)>,
-    /// Hosts that are suspended: nothing gets there, whatever else ends.
+    /// The suspended hosts, which receive nothing even after other faults end.
     asleep: BTreeSet<usize>,
-    /// Pairs of connected daemons, the smaller number first, and their Raft ids at that time.
+    /// The pairs of connected daemons, lower node number first, with their Raft IDs at the time of
+    /// connection.
     connected: BTreeMap<(usize, usize), (u64, u64)>,
     /// The real time until which standbys receive no WAL, in ms.
     streams_stall_until: Millis,
 }
 
 impl Network {
-    /// Links of this quality, and no connection yet.
+    /// Creates a network with this link quality and no connections.
     pub fn new(link_profile: LinkProfile) -> Network {
         Network {
             link_profile,
@@ -58,54 +58,54 @@ impl Network {
 
     // ---- links
 
-    /// True while this whole host is suspended.
+    /// Returns true while the host is suspended.
     pub fn is_asleep(&self, host: usize) -> bool {
         self.asleep.contains(&host)
     }
 
-    /// True when a packet gets through this way.
+    /// Returns true if packets get through in this direction.
     pub fn passes(&self, from: usize, to: usize) -> bool {
         let sleeps = self.is_asleep(from) || self.is_asleep(to);
         from == to || !(sleeps || self.cut.contains(&(from, to)))
     }
 
-    /// True when a connection can stand, which needs both ways.
+    /// Returns true if a connection is possible, which requires both directions.
     pub fn reaches(&self, a: usize, b: usize) -> bool {
         self.passes(a, b) && self.passes(b, a)
     }
 
-    /// True when standbys receive WAL.
+    /// Returns true if standbys receive WAL.
     pub fn streams(&self, now: Millis) -> bool {
         now >= self.streams_stall_until
     }
 
-    /// The delay of each copy of one message, in ms; none when it is lost.
+    /// Returns the delay in ms of each copy of one message. A lost message has no copies.
     pub fn delays(&self, from: usize, to: usize, rng: &mut Rng) -> [Option<Millis>; 2] {
         if self.passes(from, to) { self.link_profile.delays(rng) } else { [None; 2] }
     }
 
-    /// Cuts the link from the one to the other.
+    /// Partitions the link from `from` to `to`.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.cut.insert((from, to));
     }
 
-    /// Cuts all links of a host, both ways; there are so many hosts.
+    /// Partitions all links of a host in both directions. `hosts` is the number of hosts.
     pub fn isolate(&mut self, host: usize, hosts: usize) {
         (0..hosts).for_each(|other| self.cut.extend([(host, other), (other, host)]));
     }
 
-    /// Mends all links of a host, both ways.
+    /// Restores all links of a host in both directions.
     pub fn mend(&mut self, host: usize) {
         self.cut.retain(|(from, to)| *from != host && *to != host);
     }
 
-    /// Mends everything; suspended hosts stay so.
+    /// Ends all network faults. Suspended hosts stay suspended.
     pub fn heal(&mut self) {
         self.cut.clear();
         (self.streams_stall_until, self.link_profile) = (0, FAIR);
     }
 
-    /// Lets standbys receive no WAL until this real time.
+    /// Stops WAL streaming until this real time.
     pub fn stall_streams(&mut self, until: Millis) {
         self.streams_stall_until = until;
     }
@@ -115,19 +115,19 @@ impl Network {
         self.asleep.insert(host);
     }
 
-    /// Lets a suspended host go on.
+    /// Resumes a suspended host.
     pub fn resume(&mut self, host: usize) {
         self.asleep.remove(&host);
     }
 
     // ---- connections
 
-    /// True when the daemons of two nodes are connected.
+    /// Returns true if the daemons of two nodes are connected.
     pub fn is_connected(&self, a: usize, b: usize) -> bool {
         self.connected.contains_key(&(a.min(b), a.max(b)))
     }
 
-    /// Sends a message on the connection between two daemons; without one it is lost.
+    /// Sends a message between two daemons. The message is lost if they are not connected.
     pub fn send(&self, from: usize, to: usize, input: Input, ctx: &mut Context) {
         if !self.is_connected(from, to) {
             return;
@@ -146,8 +146,8 @@ impl Network {
         }
     }
 
-    /// Sends a greeting on every connection of a daemon. A connection keeps the order of its messages, and
-    /// delivers all of them or ends.
+    /// Sends a handshake message on every connection of a daemon. A connection preserves message
+    /// order and either delivers all messages or closes.
     pub fn greet_all(&self, from: usize, greeting: &Greeting, ctx: &mut Context) {
         for to in (0..ctx.plan.nodes).filter(|to| *to != from) {
             if self.is_connected(from, to) {
@@ -156,14 +156,16 @@ impl Network {
         }
     }
 
-    /// Connects the daemons of two nodes, the smaller number first, which greet each other.
+    /// Connects the daemons of two nodes and exchanges their handshakes. `a` has the lower node
+    /// number.
     pub fn connect(&mut self, a: (usize, Greeting), b: (usize, Greeting), ctx: &mut Context) {
         self.connected.insert((a.0, b.0), (a.1.id, b.1.id));
         greet(b.0, a.1, ctx);
         greet(a.0, b.1, ctx);
     }
 
-    /// Ends the connection between two nodes, the smaller number first; both daemons notice.
+    /// Closes the connection between two nodes and notifies both daemons. `a` is the lower node
+    /// number.
     pub fn disconnect(&mut self, a: usize, b: usize, ctx: &mut Context) {
         let Some(ids) = self.connected.remove(&(a, b)) else { return };
         for (id, to) in [(ids.0, b), (ids.1, a)] {
@@ -172,14 +174,14 @@ impl Network {
         }
     }
 
-    /// Resets the connections of an earlier process, of which a new one knows nothing.
+    /// Resets the connections of an earlier process, which a new process does not know.
     pub fn reset_connections(&mut self, at: usize, ctx: &mut Context) {
         for other in 0..ctx.plan.nodes {
             self.disconnect(at.min(other), at.max(other), ctx);
         }
     }
 
-    /// Closes a dead process's connections, as its kernel does; the peers notice if they can be reached.
+    /// Closes a dead process's connections, as its kernel does. Only reachable peers notice.
     pub fn close_connections(&mut self, at: usize, ctx: &mut Context) {
         for other in 0..ctx.plan.nodes {
             if self.reaches(at, other) && !ctx.outages.is_off(at) {

@@ -42,7 +42,8 @@ impl Outages {
     /// at which the connection ends if the host is running.
     pub(crate) fn appears_open(&self, host: usize, closes_at: Millis, now: Millis) -> bool {
         let lingers = |outage: &Outage| {
-            // TCP doubles its retransmission interval, so RST can be as late again as the outage.
+            // TCP doubles its retransmission interval, so the RST can arrive up to twice the
+            // outage's duration after its start.
             let reset_after = outage.ended_at.map_or(Millis::MAX, |at| 2 * (at - outage.began_at));
             let until = outage.began_at + reset_after.min(REPLICATION_TIMEOUT_MS);
             outage.began_at < closes_at && now < until

@@ -1,44 +1,47 @@
-//! The other site: the cluster that a simulated standby cluster follows, as one struct.
+//! A model of the other site, which is the cluster that a simulated standby cluster follows.
 use crate::postgres::data_directory::Cluster;
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Source;
 
-/// Stands for a node's number where a server streams from the other site.
+/// The pseudo node number of the other site, used as a server's upstream.
 pub const REMOTE: usize = usize::MAX;
-/// Records that the other site receives at once while it follows.
+/// The number of records that the other site receives in one step while it follows.
 const FOLLOWS_AT_ONCE: usize = 60;
 
-/// The steps by which an operator lets the two sites change places.
+/// The stages of a role swap between the two sites.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Change {
-    /// No exchange is under way.
+    /// No role swap is in progress.
     #[default]
     None,
-    /// The other site writes no more; the section is being taken out. We lead until then.
+    /// The other site has stopped writing, and the `standby_cluster` section is being removed. This
+    /// site will be the primary until the given time.
     Leaving(Millis),
-    /// We lead, until then (real time, in ms).
+    /// This site is the primary until the given real time, in ms.
     Away(Millis),
-    /// The section is being put back; the other site is promoted when it holds everything.
+    /// The `standby_cluster` section is being restored. The other site is promoted once it has all
+    /// WAL.
     Returning,
 }
 
-/// A cluster far away.
+/// The remote cluster.
 #[derive(Clone, Debug)]
 pub struct RemoteSite {
-    /// Its identity.
+    /// The site's system identifier.
     pub system_identifier: u64,
-    /// Its history.
+    /// The site's WAL.
     pub wal: Wal,
-    /// It answers.
+    /// Whether the site is reachable.
     pub up: bool,
-    /// Its leader accepts writes.
+    /// Whether the site's leader accepts writes.
     pub writable: bool,
-    /// Another cluster answers under its address.
+    /// Whether a different cluster responds at the site's address.
     pub replaced: bool,
-    /// The exchange of the two sites.
+    /// The stage of the role swap.
     pub change: Change,
-    /// It was promoted while this site led, and this site writes still.
+    /// Whether the site was promoted while this site was the primary, and this site still accepts
+    /// writes.
     pub by_mistake: bool,
 }
 
@@ -57,40 +60,40 @@ impl Default for RemoteSite {
 }
 
 impl RemoteSite {
-    /// The system identifier that is found under its address now.
+    /// Returns the system identifier that is currently reported at the site's address.
     pub fn identity(&self) -> u64 {
         self.system_identifier + u64::from(self.replaced)
     }
 
-    /// True when the site answers, and no other cluster in its place.
+    /// Returns true if the site is reachable and has not been replaced by a different cluster.
     pub fn is_itself(&self) -> bool {
         self.up && !self.replaced
     }
 
-    /// True when this source is the other site, and the site answers.
+    /// Returns true if `source` is the other site and the site is reachable.
     pub fn is_source(&self, source: &Source) -> bool {
         source.is_remote() && self.is_itself()
     }
 
-    /// A copy of it.
+    /// Returns a copy of the site's data.
     pub fn copy(&self) -> Cluster {
         Cluster::whole(self.system_identifier, self.wal.clone(), true)
     }
 
-    /// Its clients write one transaction, if they can.
+    /// Writes one client transaction, if the site accepts writes.
     pub fn write(&mut self, id: u64) {
         if self.is_itself() && self.writable {
             self.wal.push(self.wal.timeline(), id);
         }
     }
 
-    /// Promotes it to this timeline.
+    /// Promotes the site to this timeline.
     pub fn promote(&mut self, timeline: u32, id: u64) {
         self.wal.push(timeline, id);
         (self.writable, self.change) = (true, Change::None);
     }
 
-    /// Streams from our leader, after a rewind where the two histories differ.
+    /// Streams from the local leader, after a rewind if the histories have diverged.
     pub fn follow(&mut self, leader: &Wal) {
         if leader.is_prefix_of(&self.wal) {
             return;

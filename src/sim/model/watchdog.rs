@@ -1,5 +1,6 @@
-//! The watchdog device behind a guard: it resets the machine when no renewal of the lease was answered in time, also
-//! while everything on the machine stands still. It is told what the daemon tells one, by the same values.
+//! The simulated watchdog device that backs up a guard. It resets the host if no lease renewal is
+//! acknowledged in time, even while the entire host is stalled. It is driven by the same timing
+//! code as in the daemon.
 use crate::engine::context::Context;
 use crate::engine::event::Event;
 use surus_pure::cluster::Millis;
@@ -9,23 +10,23 @@ use surus_pure::watchdog::Countdown;
 /// An open device.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Watchdog {
-    /// Its timeout.
+    /// The device's timeout.
     pub countdown: Countdown,
-    /// The number of its host.
+    /// The number of the device's host.
     at: usize,
-    /// The real time at which it resets the machine, in ms.
+    /// The real time in ms at which the device resets the host.
     resets_at: Millis,
-    /// The real time of its next event, in ms; others are void.
+    /// The real time in ms of the device's next timer event. Events at other times are ignored.
     wakes_at: Millis,
 }
 
-/// The section `watchdog` of every node's file.
+/// Returns the `watchdog` section of every node's configuration file.
 fn section() -> config::Watchdog {
     config::Watchdog { mode: String::from("automatic"), ..config::Watchdog::default() }
 }
 
 impl Watchdog {
-    /// Opens the device of the host with this number; `None` where the ttl leaves no time for one.
+    /// Opens the device of host `at`. Returns `None` if `ttl` is too short for a watchdog.
     pub fn open(at: usize, ttl_ms: Millis, ctx: &mut Context) -> Option<Watchdog> {
         let countdown = Countdown::new(&section(), ttl_ms).ok()?;
         let resets_at = ctx.now + countdown.timeout_ms();
@@ -34,7 +35,8 @@ impl Watchdog {
         Some(device)
     }
 
-    /// Takes the timeout for another ttl, from the next feed on; false where it is to be closed.
+    /// Adjusts the timeout to a new `ttl`, effective from the next feed. Returns false if the
+    /// device must be closed.
     pub fn follow_ttl(&mut self, ttl_ms: Millis) -> bool {
         if self.countdown.ttl_ms != ttl_ms {
             let unchanged = Countdown { ttl_ms, ..self.countdown };
@@ -43,17 +45,17 @@ impl Watchdog {
         self.countdown.may_stay(&section())
     }
 
-    /// Begins to count anew, under a lease with this deadline. Both times are on the host's own clock.
+    /// Restarts the countdown under a lease with this deadline. Both times are on the host's clock.
     pub fn feed(&mut self, deadline: Millis, local: Millis, ctx: &mut Context) {
         let Some(seconds) = self.countdown.lasts_s(deadline, local) else { return };
         self.resets_at = ctx.now + seconds.unsigned_abs() * 1000;
-        // One event is enough, unless the timeout became shorter.
+        // One timer event is enough, unless the timeout became shorter.
         if !(ctx.now..=self.resets_at).contains(&self.wakes_at) {
             self.set_timer(ctx);
         }
     }
 
-    /// Its event is due: true when the machine is reset now.
+    /// Handles a timer event. Returns true if the host is reset now.
     pub fn is_over(&mut self, ctx: &mut Context) -> bool {
         let is_due = self.wakes_at == ctx.now;
         if is_due && ctx.now < self.resets_at {
@@ -74,8 +76,8 @@ mod tests {
     use super::*;
     use crate::plan::Plan;
 
-    /// The time at which a device resets its machine, under a ttl of ten seconds, when renewals are answered at these
-    /// times, each so long after it was sent.
+    /// Returns the time at which a device resets its host under a `ttl` of ten seconds. Renewals
+    /// are acknowledged at the times `answered_at`, each `took_ms` after it was sent.
     fn resets_at(answered_at: &[Millis], took_ms: Millis) -> Millis {
         let mut ctx = Context::new(Plan::quiet(1, 1));
         let mut device = Watchdog::open(0, 10_000, &mut ctx).expect("there is time for one");

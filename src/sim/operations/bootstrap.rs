@@ -1,4 +1,5 @@
-//! The operations that create a cluster: initdb or a restore, its script and roles, its seal.
+//! The operations that bootstrap a cluster: initdb or a restore, the script, the roles and the
+//! final seal.
 use super::{data_directory, replica};
 use crate::engine::context::Context;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -9,7 +10,7 @@ use crate::postgres::wal::Wal;
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::Report;
 
-/// The first system identifier of a created cluster, less one.
+/// The base of the system identifiers of created clusters; the first identifier is one higher.
 const CREATED: u64 = 7_000_000;
 
 pub fn create_cluster(host: &mut Host, work: &Work, method: &str, ctx: &mut Context) -> Progress {
@@ -50,7 +51,7 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
     replica::verify_copy(host, ctx)
 }
 
-/// `CreateSuperuser` and `CreateRoles`: each is one transaction.
+/// Runs `CreateSuperuser` or `CreateRoles`, each of which is one transaction.
 pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
     let id = ctx.fresh();
     if !host.postgres.takes_writes() {

@@ -1,4 +1,5 @@
-//! `ClearDataDirectory` and `MoveDataDirectoryAside`; and the cluster to which a data directory belongs.
+//! Simulates `ClearDataDirectory` and `MoveDataDirectoryAside`, and determines which cluster a data
+//! directory belongs to.
 use crate::check::safety::last_copy;
 use crate::engine::context::Context;
 use crate::engine::world::World;
@@ -9,7 +10,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX};
 use surus_pure::operation::{Report, WipePermission};
 
-/// The time between two looks at a leader that does not accept writes yet, in ms.
+/// The interval between checks of a leader that does not accept writes yet, in ms.
 const LEADER_LOOK_MS: Millis = 1_000;
 
 pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermission) -> Progress {
@@ -55,8 +56,9 @@ pub fn move_aside(host: &mut Host) -> Progress {
     Progress::Done(Report::Done)
 }
 
-/// False when the data directory holds another cluster than the one that this node knows of. A copy that
-/// Surus did not make or start has no id until it is known to be ours: it is given one.
+/// Returns false if the data directory contains a different cluster from the one that this node
+/// knows. A copy that Surus did not create or start has no copy ID, and gets one here once it is
+/// known to belong to this cluster.
 pub fn take_as_ours(host: &mut Host, ctx: &mut Context) -> bool {
     let (copy, ours) = (ctx.fresh(), host.holds_known_cluster());
     let known = host.postgres.cluster_mut().filter(|_| ours == Some(true));
@@ -71,7 +73,8 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// By the daemon's own rule: else no story would show what becomes of a node that has to keep its copy.
+    /// The simulator uses the daemon's rule. Otherwise no scenario would cover a node that has to
+    /// keep its copy.
     #[test]
     fn a_copy_goes_only_while_another_one_leads() {
         let (mut world, leader) = quiet_cluster();

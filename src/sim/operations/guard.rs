@@ -1,4 +1,4 @@
-//! `ArmGuard` and `DisarmGuard`.
+//! Simulates `ArmGuard` and `DisarmGuard`.
 use crate::engine::context::Context;
 use crate::model::daemon::Progress::{self, Again, Done, Failed};
 use crate::model::guard::GuardProcess;
@@ -10,7 +10,7 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     let (local, life) = (host.local(ctx), ctx.fresh());
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
     let lease = daemon.core.live_lease(local).filter(|(of, _)| *of == epoch);
-    // The daemon arms for the deadline that an answered renewal has brought.
+    // The daemon arms the guard with the deadline from an acknowledged renewal.
     let lease = lease.filter(|_| daemon.lease_epoch == epoch);
     let Some((_, deadline)) = lease else { return Again(50) };
     let process = &mut host.guard.process;

@@ -1,4 +1,5 @@
-//! `InspectNode`: what lies there, what runs, and what an earlier life has left.
+//! Simulates `InspectNode`, which reports the data directory, the running server and what an
+//! earlier incarnation left behind.
 use crate::model::daemon::Progress;
 use crate::model::host::Host;
 use surus_pure::operation::{Inspection, Report};
@@ -7,7 +8,7 @@ pub fn inspect(host: &mut Host) -> Progress {
     let postgres = &mut host.postgres;
     postgres.unproven &= !postgres.runs();
     (postgres.on_trial, postgres.is_put_back) = (false, false);
-    // A guard that is left over has nothing to guard where nothing runs.
+    // A leftover guard is unnecessary if no server is running.
     let is_left_over = host.guard.process.as_ref().is_some_and(|guard| guard.stray);
     if is_left_over && !postgres.runs() {
         host.guard.process = None;

@@ -1,8 +1,8 @@
-//! Operations in the simulated world: one file for each family, as in the real one.
+//! The simulated operations, with one module per family as in the daemon.
 //!
-//! An operation begins at once and is polled until it is done; it does to PostgreSQL, guard and log
-//! what the real one does. Each takes what it may change: its own host, or the world where it reaches
-//! for another.
+//! An operation starts immediately and is polled until it finishes. It has the same effects on
+//! PostgreSQL, the guard and the Raft log as the real operation. Each function takes only what it
+//! may change: its host, or the entire simulation if it accesses another host.
 mod bootstrap;
 pub mod data_directory;
 mod guard;
@@ -29,13 +29,13 @@ use surus_pure::machine::any::Answer;
 use surus_pure::operation::{Operation, Report};
 use surus_pure::problem::Problem;
 
-/// The time between two polls of an operation that hangs, in ms.
+/// The poll interval of a hanging operation, in ms.
 const HANGS_MS: u64 = 200;
 
-/// The longest operation that is done by itself, in simulated ms.
+/// The time limit for an operation that runs outside a flow, in simulated ms.
 const EXECUTE_MS_MAX: u64 = 600_000;
 
-/// Polls an operation once; its flow is given the result.
+/// Polls an operation once and delivers the result to its flow if it has finished.
 pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     let work = host.flow(serial).and_then(|flow| flow.work.clone());
@@ -60,16 +60,16 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
         Done(report) => Answer::Done { visit, report },
         Failed(problem) => Answer::Failed { visit, problem },
     };
-    // What has changed is published soon.
+    // Publish the resulting changes soon.
     let wait = world.ctx.rng.between(0, 60);
     world.ctx.for_daemon(at, wait, DaemonEvent::Fresh { round: 0 });
     world.flows(at).answer(serial, answer);
 }
 
-/// Does one operation to its end on a node whose flows do nothing, while the world goes on.
+/// Runs one operation to completion on a node whose flows are idle, while the simulation continues.
 ///
 /// # Errors
-/// The operation's problem, or that it did not end within [`EXECUTE_MS_MAX`].
+/// Returns the operation's error, or an error if it does not finish within [`EXECUTE_MS_MAX`].
 pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Report, Problem> {
     let latest = world.now() + EXECUTE_MS_MAX;
     let mut work = Work::new(world.ctx.fresh(), 0, Some(operation));
@@ -84,15 +84,15 @@ pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Rep
                 while world.ctx.next_at() <= until {
                     world.step().map_err(|broken| broken.to_string())?;
                 }
-                // Time goes on where nothing else happens, too.
+                // Advance the time even if no event is due.
                 world.ctx.now = until;
             }
         }
     }
 }
 
-/// True while a fault lets this operation hang, as on a disk or a network share that does, for up to a
-/// minute and a half; the log answers a proposal all the same.
+/// Returns true while an injected fault makes this operation hang, as on a stuck disk or network
+/// share, for up to 90 seconds. Proposals are exempt, because the Raft log determines their result.
 fn hangs(host: &mut Host, work: &mut Work, ctx: &mut Context) -> bool {
     let first = work.polls == 0 && work.hangs_until == 0;
     if first && host.operations_to_hang > 0 && !is_proposal(work) {
@@ -102,7 +102,8 @@ fn hangs(host: &mut Host, work: &mut Work, ctx: &mut Context) -> bool {
     !ctx.healed && ctx.now < work.hangs_until
 }
 
-/// True when a fault lets this operation fail, whatever it is; only a proposal is answered by the log.
+/// Returns true if an injected fault makes this operation fail. Proposals are exempt, because the
+/// Raft log determines their result.
 fn fails_at_once(host: &mut Host, work: &Work) -> bool {
     let fails = work.polls == 1 && host.operations_to_fail > 0 && !is_proposal(work);
     host.operations_to_fail -= u64::from(fails);
@@ -161,6 +162,6 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         }
         Operation::SetSynchronousStandbyNames { value } => sync::set_names(world, at, work, &value),
         Operation::LeaveSynchronousSet => sync::leave_set(host, ctx),
-        Operation::Run(_) => Again(1000), // the frame runs it
+        Operation::Run(_) => Again(1000), // the frame runs child flows
     }
 }

@@ -1,4 +1,4 @@
-//! `Rewind`.
+//! Simulates `Rewind`.
 use super::rewind::other_history;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -7,7 +7,8 @@ use crate::postgres::replication::{answering, copy_of};
 use crate::postgres::slots::Slots;
 use surus_pure::operation::{Report, Source};
 
-/// Nothing can be tried, and the data are as they were. A rewind from the other site is not simulated: it fails.
+/// Returns the result for an unreachable source, which leaves the data unchanged. A rewind from the
+/// other site is not simulated and always fails.
 fn without_source(source: &Source) -> Progress {
     if source.is_remote() {
         return Progress::failed("pg_rewind failed");
@@ -42,7 +43,7 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
     }
     ours.wal.cut(ours.wal.common(&source.wal));
     (ours.standby, ours.unripe, ours.copy) = (true, true, copy);
-    // pg_rewind leaves no slot behind.
+    // pg_rewind removes all slots.
     ours.slots = Slots::none(ours.wal.len());
     Done(Report::Done)
 }
@@ -52,7 +53,8 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// A standby has our timeline from us, and pg_rewind goes on beside it, as in production.
+    /// A standby on the same timeline received it from this server, so pg_rewind proceeds, as in
+    /// production.
     #[test]
     fn only_a_source_that_writes_has_another_history() {
         let (mut world, leader) = quiet_cluster();

@@ -1,4 +1,4 @@
-//! `Promote` and `RunPrePromote`.
+//! Simulates `Promote` and `RunPrePromote`.
 use super::data_directory::take_as_ours;
 use super::start_stop::names_of_a_standby;
 use crate::engine::context::Context;
@@ -54,7 +54,8 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
     Again(50)
 }
 
-/// `None` once the guard covers the server under our lease.
+/// Returns the operation's progress while the server is unguarded, or `None` once the guard is
+/// armed for this node's lease.
 fn unless_guarded(host: &Host, ctx: &Context) -> Option<Progress> {
     let epoch = host.daemon.as_ref().map_or(0, |daemon| daemon.lease_epoch);
     let (armed, now) = (host.guard.armed(), host.local(ctx));
@@ -65,15 +66,16 @@ fn unless_guarded(host: &Host, ctx: &Context) -> Option<Progress> {
     (!is_covered).then(|| Progress::failed("the guard is not armed for our lease"))
 }
 
-/// True for a standby that has led under its present lease.
+/// Returns true for a standby that has already been the leader under its current lease.
 fn has_led(host: &Host, reserved: u32) -> bool {
     let own = host.postgres.cluster().map_or(0, |cluster| cluster.wal.timeline());
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     core.is_some_and(|core| has_led_before(core.cluster(), &host.name, reserved, own))
 }
 
-/// In strict mode a standby names a placeholder from its start on; where the mode was switched on since, its
-/// checkpointer may read that later.
+/// Makes commits wait from the moment of promotion in strict mode. A standby has the placeholder
+/// name from startup, but if the mode was enabled later, its checkpointer may read the setting
+/// late.
 fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
     let names = names_of_a_standby(host);
     let cluster = host.postgres.cluster_mut().filter(|_| !names.is_empty());
@@ -81,7 +83,8 @@ fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
     let is_news = cluster.synchronous_standby_names != names;
     names.clone_into(&mut cluster.synchronous_standby_names);
     let Some(server) = &mut host.postgres.server else { return };
-    // Drawn also where it is no news: else every seed in strict mode would be another story.
+    // The random number is consumed even if the setting is unchanged, so that strict-mode seeds
+    // keep their scenarios.
     let late = ctx.plan.reload_ms_max;
     let is_late = late != 0 && ctx.rng.in_thousand(250);
     server.waits = !(is_late && is_news);
@@ -92,7 +95,8 @@ fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
     }
 }
 
-/// Notes that no commit was acknowledged before they waited, if so; only the life that has promoted the server sees it.
+/// Records whether commits waited for standbys before any was acknowledged. Only the incarnation
+/// that promoted the server can observe this.
 fn note_waiting(host: &mut Host, timeline: u32) {
     let server = host.postgres.server.as_ref();
     let waits = server.is_some_and(|server| server.waits && !server.has_acknowledged);
@@ -118,7 +122,7 @@ mod tests {
     use crate::model::guard::GuardProcess;
     use crate::testing::quiet_cluster;
 
-    /// As in production, where a daemon that has just come back learns of its lease by the next renewal.
+    /// As in production, a restarted daemon learns about its lease from the next renewal.
     #[test]
     fn a_promotion_waits_for_its_lease_and_needs_that_ones_guard() {
         let (mut world, leader) = quiet_cluster();

@@ -1,5 +1,5 @@
-//! The operations of which the log decides: `Propose`, `GiveUpVote` and `AwaitReceived`. Its outcome reaches
-//! the flow by the ticket.
+//! Simulates the operations whose result the Raft log determines: `Propose`, `GiveUpVote` and
+//! `AwaitReceived`. The outcome is routed to the flow by its ticket.
 use crate::check::safety::{single_bootstrap, switchover};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -15,7 +15,8 @@ use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// Proposes a command, and again after a while: "no quorum" is no outcome.
+/// Proposes a command and repeats the proposal periodically, because "no quorum" is not a final
+/// outcome.
 pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {
     let ticket = *work.ticket.get_or_insert(work.token);
     if matches!(command, Command::Initialised { .. }) {

@@ -1,4 +1,5 @@
-//! `AwaitRecovery` and `CheckTarget`: the restored server leaves recovery by itself, at its target.
+//! Simulates `AwaitRecovery` and `CheckTarget`. The restored server leaves recovery automatically
+//! at its target.
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};

@@ -10,9 +10,9 @@ use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{answering, copy_of, needs_more_wal, node_of};
 use surus_pure::operation::{Report, Source, StartFault};
 
-/// Copies in a thousand that need WAL of their source before they are consistent.
+/// The number of copies per thousand that need WAL from their source to become consistent.
 const UNRIPE: u64 = 400;
-/// The polls until a copy is complete.
+/// The number of polls until a copy is complete.
 const COPY_POLLS: u32 = 4;
 /// The time between two polls of a copy that hangs, in ms. It is shorter than a reboot.
 const HANG_POLL_MS: u64 = 40;
@@ -59,8 +59,9 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     let Some(cluster) = copy_of(world, from) else {
         return Progress::failed("the source has no data");
     };
-    // A copy brings the WAL that makes it consistent along; one that was cut short, or whose source
-    // wrote on, needs more. The other site keeps what its copies need; a member may be gone.
+    // A base backup includes the WAL that makes it consistent, but needs more if it was truncated
+    // or its source kept writing. The other site retains that WAL, whereas a member may have
+    // failed.
     let unripe = from != REMOTE && world.ctx.rng.in_thousand(UNRIPE);
     let copy = world.ctx.fresh();
     world.checks.copies += 1;
@@ -97,7 +98,7 @@ pub fn verify_copy(host: &mut Host, ctx: &mut Context) -> Progress {
 pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
     match &host.postgres.server {
         None => Progress::failed("PostgreSQL died"),
-        // A primary streams from nothing: there is nothing to wait for.
+        // A primary does not stream, so there is nothing to wait for.
         Some(s) if s.accepts && !s.in_recovery => Done(Report::Done),
         Some(s) if s.streamed_at.is_some_and(|at| ctx.now < at + 1000) => Done(Report::Done),
         Some(_) => Again(200),

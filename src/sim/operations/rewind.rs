@@ -1,4 +1,4 @@
-//! `CheckDivergence`.
+//! Simulates `CheckDivergence`.
 use crate::check::safety::durability;
 use crate::driver::facts::{self, of_remote, sql};
 use crate::engine::event::DaemonEvent;
@@ -49,7 +49,7 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     Done(Report::Diverged { yes: found.yes, because: found.because })
 }
 
-/// True while the leader of a standby cluster can still get our timeline.
+/// Returns true while the standby leader can still receive this node's timeline.
 fn leader_lacks(world: &World, at: usize, timelines: (u32, u32)) -> bool {
     let Some(daemon) = &world.hosts[at].daemon else { return false };
     let leader = world.holder().map(|leader| &world.hosts[leader]);
@@ -58,8 +58,8 @@ fn leader_lacks(world: &World, at: usize, timelines: (u32, u32)) -> bool {
     leader_lacks_timeline(daemon.core.dynamic().standby_cluster.as_ref(), polled, timelines)
 }
 
-/// The difference between our timeline and another one of the same number, on which the source is or was. The leader of
-/// a standby cluster may have all that we wrote as a primary.
+/// Describes the conflict if the source is or was on a different timeline with the same ID as the
+/// local one. A standby leader may have all WAL that this node wrote as a primary.
 pub(super) fn other_history(
     world: &World,
     at: usize,
@@ -91,7 +91,8 @@ fn follows_remote(host: &Host) -> bool {
     daemon.is_some_and(|daemon| daemon.core.dynamic().standby_cluster.is_some())
 }
 
-/// Writes into the log how much of our WAL the leader lacks; it may have another timeline of our number.
+/// Records in the Raft log how much local WAL the leader lacks. The leader may have a different
+/// timeline with the same ID.
 fn report_loss(world: &mut World, at: usize, leader: &Cluster, is_another: bool) {
     let host = &world.hosts[at];
     let (Some(ours), Some(daemon)) = (host.postgres.cluster(), &host.daemon) else { return };
@@ -116,7 +117,8 @@ mod tests {
     use super::*;
     use crate::testing::{quiet_cluster, quiet_standby_cluster};
 
-    /// Both were promoted by hand at one position, and the leader has begun the next timeline since.
+    /// Both servers were promoted manually at the same LSN, and the leader has since started the
+    /// next timeline.
     #[test]
     fn what_was_written_by_hand_is_not_the_leaders_past() {
         let (mut world, leader) = quiet_cluster();
@@ -148,7 +150,8 @@ mod tests {
         assert!(has_diverged(Some((copy, begun))));
     }
 
-    /// As in production, where it runs on as it is; what has stopped is compared at once.
+    /// As in production, a running standby continues unchanged, whereas a stopped standby is
+    /// compared immediately.
     #[test]
     fn a_standby_waits_for_a_leader_that_still_gets_its_timeline() {
         let (mut world, leader) = quiet_standby_cluster();

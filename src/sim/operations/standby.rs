@@ -1,5 +1,5 @@
-//! `PointUpstream`: a standby follows another upstream; one that does not run is started. `StopStreaming`: it follows
-//! none.
+//! Simulates `PointUpstream` and `StopStreaming`. `PointUpstream` changes a standby's upstream
+//! server and starts the standby if necessary. `StopStreaming` removes the upstream server.
 use super::data_directory::take_as_ours;
 use super::start_stop;
 use crate::driver::monitor;
@@ -36,6 +36,6 @@ pub fn stop_streaming(world: &mut World, at: usize) -> Progress {
         return Progress::failed("no standby answers");
     };
     (server.upstream, server.streamed_at, server.reported_at) = (None, None, 0);
-    monitor::poll_at_once(world, at, 0); // what an earlier poll finds does not count any more
+    monitor::poll_at_once(world, at, 0); // supersedes the result of any earlier poll
     Progress::Done(Report::Done)
 }

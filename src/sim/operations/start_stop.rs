@@ -1,4 +1,4 @@
-//! `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
+//! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
 use super::data_directory::take_as_ours;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
@@ -15,7 +15,8 @@ use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
 use surus_pure::operation::{Report, StartAs, StopMode};
 
-/// The polls after which a copy that starts, and gets no WAL, is given up; as in the real world.
+/// The number of polls after which the start of a copy that receives no WAL is abandoned, as in
+/// production.
 const VAIN_POLLS: u32 = 400;
 
 pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) -> Progress {
@@ -93,7 +94,7 @@ fn begin(
     Again(ready + 1)
 }
 
-/// The synchronous_standby_names of this node's server while it is a standby.
+/// Returns the synchronous_standby_names of this node's server while it is a standby.
 pub fn names_of_a_standby(host: &Host) -> &'static str {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let names = core.and_then(|core| names_before_promotion(core.cluster(), core.dynamic()));
@@ -124,7 +125,8 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
     Again(took.min(500) + 1)
 }
 
-/// The time in ms after which a fast stop that does not end becomes an immediate one.
+/// Returns the time in ms after which an unfinished fast shutdown escalates to an immediate
+/// shutdown.
 fn fast_stop_ms(host: &Host) -> u64 {
     let hands_over = host.state() == Some(State::SwitchingOver);
     let writes = host.postgres.runs_as_primary();
@@ -141,12 +143,12 @@ pub fn checkpoint(host: &Host, work: &Work, ctx: &mut Context) -> Progress {
     }
 }
 
-/// There is no archive: nothing is left behind.
+/// Succeeds immediately, because the simulation has no archive.
 pub fn ship_wal() -> Progress {
     Done(Report::Done)
 }
 
-/// The position of the shutdown checkpoint, where there is one.
+/// Returns the position of the shutdown checkpoint, if there is one.
 fn shutdown(postgres: &Postgres) -> Report {
     let clean = postgres.cluster().is_some_and(|cluster| cluster.clean);
     if clean { position(postgres) } else { Report::Done }
@@ -162,7 +164,8 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// The cluster was taken for settled meanwhile, and its node for one that works on nothing for ever. Promise P5.
+    /// Otherwise the cluster would be considered settled during the delay, and P5 would report the
+    /// node as stuck.
     #[test]
     fn a_fault_that_holds_a_shutdown_up_is_known_until_its_end() {
         let (mut world, leader) = quiet_cluster();

@@ -1,5 +1,5 @@
-//! `SetSynchronousStandbyNames`: done when the setting is in force. `LeaveSynchronousSet`: when it does not name
-//! this node.
+//! Simulates `SetSynchronousStandbyNames`, which finishes when the setting is effective, and
+//! `LeaveSynchronousSet`, which finishes when the setting no longer lists this node.
 use crate::driver::monitor;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
@@ -12,13 +12,13 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
 use surus_pure::operation::Report;
 
-/// The time between two polls of whether commits wait, in ms.
+/// The interval between checks of whether commits wait, in ms.
 const POLL_MS: u64 = 20;
-/// The polls after which the operation is given up, to be tried again at the next cycle.
+/// The number of polls after which the operation fails. The next HA loop iteration retries it.
 const POLLS_MAX: u32 = 250;
 
-/// Sets the names. Where commits wait for no standby yet, they first wait for a name that no standby has,
-/// until they are seen to wait.
+/// Sets synchronous_standby_names. If commits do not wait for standbys yet, a placeholder that
+/// matches no standby is set first, until commits are observed to wait.
 pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Progress {
     let postgres = &world.hosts[at].postgres;
     if !postgres.answers() {
@@ -39,17 +39,18 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     let timeline = postgres.cluster().map_or(0, |cluster| cluster.wal.timeline());
     let first = (timeline, names.to_owned());
     if let Some(daemon) = &mut world.hosts[at].daemon {
-        // Under names that no standby has nothing was acknowledged: what was known of them is so of the next.
+        // No commit can be acknowledged under the placeholder, so the new names are still the first
+        // on this timeline.
         let is_first = for_none && !value.is_empty() && daemon.first_names == Some(first);
         daemon.first_names = is_first.then(|| (timeline, value.to_owned()));
     }
     write(world, at, value);
     commits::release(world, at);
-    monitor::poll_at_once(world, at, 0); // what is decided next knows the value that is in force
+    monitor::poll_at_once(world, at, 0); // the next decision sees the effective value
     Done(Report::Done)
 }
 
-/// Done when commits do not wait for this standby.
+/// Finishes when commits no longer wait for this standby.
 pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
     let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is gone") };
     let heard = |id: &RaftId| daemon.core.reports(host.local(ctx)).get(*id);
@@ -59,7 +60,7 @@ pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
     }
 }
 
-/// Writes the setting, which is shown at once; it takes its time until commits wait, or do not.
+/// Writes the setting. It is visible immediately, but affects commits only after a delay.
 fn write(world: &mut World, at: usize, value: &str) {
     let postgres = &mut world.hosts[at].postgres;
     let Some(cluster) = postgres.cluster_mut() else { return };
@@ -80,7 +81,8 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// As in production. It may have been away while commits were acknowledged under other names.
+    /// As in production, commits may have been acknowledged under other names while the daemon was
+    /// down.
     #[test]
     fn a_daemon_that_has_come_back_does_not_know_the_first_names() {
         let (mut world, at) = quiet_cluster();

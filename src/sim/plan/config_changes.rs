@@ -1,60 +1,62 @@
-//! Settings of the dynamic configuration that an operator changes while the cluster runs.
+//! The dynamic configuration settings that the simulated operator changes while the cluster runs.
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::engine::rng::Rng;
 
-/// One PATCH of the dynamic configuration; times in seconds, as the operator writes them. `None` leaves
-/// a setting as it is.
+/// One PATCH of the dynamic configuration. Times are in seconds, as the operator writes them.
+/// `None` leaves a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// The lease's time, in s.
+    /// The lease duration in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<u64>,
-    /// The time between two HA cycles, in s.
+    /// The interval between HA loop iterations, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loop_wait: Option<u64>,
-    /// The time for which an operation is tried again, in s.
+    /// The time for which an operation is retried, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_timeout: Option<u64>,
-    /// WAL that a new leader may lack, in bytes.
+    /// The bytes of WAL that a new leader may lack.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maximum_lag_on_failover: Option<u64>,
-    /// WAL that a synchronous standby may lack, in bytes; -1 for any.
+    /// The bytes of WAL that a synchronous standby may lack, or -1 for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maximum_lag_on_syncnode: Option<i64>,
-    /// Commits wait for synchronous standbys.
+    /// Whether commits wait for synchronous standbys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synchronous_mode: Option<Mode>,
-    /// Commits wait also where there is no synchronous standby.
+    /// Whether commits wait even if there is no synchronous standby.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synchronous_mode_strict: Option<bool>,
-    /// Synchronous standbys, from 1.
+    /// The number of synchronous standbys, at least 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synchronous_node_count: Option<u64>,
-    /// The time that a crashed primary has to start again, in s; 0 for none.
+    /// The time in seconds that a crashed primary has to restart; 0 allows no time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub primary_start_timeout: Option<u64>,
-    /// The time that an orderly stop of a synchronous primary has, in s; 0 for the usual one.
+    /// The time limit in seconds for an orderly stop of a synchronous primary, or 0 for the default
+    /// limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub primary_stop_timeout: Option<u64>,
-    /// Only members on the newest timeline may lead.
+    /// Whether only members on the newest timeline may become the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_timeline: Option<bool>,
-    /// A leader without a majority goes on while the others promise to wait.
+    /// Whether a leader without a majority continues while the other members promise to wait.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failsafe_mode: Option<bool>,
-    /// Members that vote in Raft, at most.
+    /// The maximum number of Raft voters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub voters_max: Option<u64>,
-    /// Rows of the history that are kept; 0 for all.
+    /// The number of history rows to keep, or 0 to keep all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_timelines_history: Option<u64>,
-    /// The time for which a slot stays whose member is silent or gone, in s.
+    /// The time in seconds for which the slot of an unreachable or removed member is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_slots_ttl: Option<u64>,
-    /// The silence after which a voter that is in the way of the next failure loses its vote, in s; 0 for never.
+    /// The time in seconds after which an unreachable voter loses its vote if it reduces fault
+    /// tolerance, or 0 for never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_voter_timeout: Option<u64>,
 }
@@ -69,7 +71,7 @@ pub enum Mode {
     Any(Quorum),
 }
 
-/// The one word beside true and false.
+/// The only keyword that is allowed besides true and false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Quorum {
@@ -87,7 +89,7 @@ impl Mode {
 }
 
 impl Settings {
-    /// One setting, and in three of ten changes another one with it; the ttl most often.
+    /// Generates a change of one setting, or in 30% of the cases two. `ttl` is changed most often.
     pub fn drawn(rng: &mut Rng, standby: bool) -> Settings {
         let mut settings = Settings::default();
         settings.draw_one(rng, standby);
@@ -97,15 +99,16 @@ impl Settings {
         settings
     }
 
-    /// Absent on purpose: `join_requires_token`, as the simulator writes no token for a node that
-    /// has lost its state; and fewer than three voters, of which none may lose its state.
+    /// Changes one random setting. `join_requires_token` is never changed, because the simulator
+    /// writes no token for a node that has lost its state. `voters_max` is never below three,
+    /// because otherwise no voter could lose its state.
     fn draw_one(&mut self, rng: &mut Rng, standby: bool) {
         match rng.below(24) {
             0 | 1 => self.loop_wait = Some([1, 2, 5][rng.below(3)]),
             2 => self.retry_timeout = Some([1, 3][rng.below(2)]),
             3 | 4 => self.maximum_lag_on_failover = Some([960, 1_048_576][rng.below(2)]),
             5 => self.maximum_lag_on_syncnode = Some([-1, 960, 9_600][rng.below(3)]),
-            // What a standby cluster acknowledges is the other site's.
+            // In a standby cluster, the other site acknowledges the commits.
             6..=8 if !standby => self.synchronous_mode = Some(Mode::drawn(rng)),
             9 | 10 if !standby => self.synchronous_mode_strict = Some(rng.in_thousand(500)),
             11 | 12 if !standby => self.failsafe_mode = Some(rng.in_thousand(500)),
@@ -121,7 +124,7 @@ impl Settings {
         }
     }
 
-    /// The body of the PATCH request.
+    /// Returns the body of the PATCH request.
     pub fn patch(self) -> Value {
         serde_json::to_value(self).unwrap_or_else(|_| Value::Object(Map::new()))
     }
@@ -134,7 +137,7 @@ mod tests {
     use super::*;
     use surus_pure::config::Dynamic;
 
-    /// Keys of the dynamic configuration that are not changed here, and why.
+    /// The dynamic configuration keys that are not changed here, each with the reason.
     const OTHERS: [(&str, &str); 13] = [
         ("pause", "a fault of its own"),
         ("standby_cluster", "faults of their own: `sites_change` and `section_slips`"),
@@ -151,7 +154,7 @@ mod tests {
         ("primary_race_backoff", "it has no effect"),
     ];
 
-    /// A new key is not forgotten here.
+    /// Ensures that a new configuration key is not overlooked.
     #[test]
     fn every_key_is_changed_or_has_its_reason() {
         let others: BTreeSet<String> = OTHERS.iter().map(|(key, _)| key.to_string()).collect();
@@ -160,7 +163,7 @@ mod tests {
         assert_eq!(&keys(all()) | &others, known);
     }
 
-    /// Every field has a value: a new one is not forgotten here.
+    /// Returns settings in which every field is set, so that a new field cannot be overlooked.
     fn all() -> Settings {
         Settings {
             ttl: Some(9),
@@ -186,7 +189,7 @@ mod tests {
         settings.patch().as_object().into_iter().flat_map(Map::keys).cloned().collect()
     }
 
-    /// One that is misspelt would change nothing, and no run would notice.
+    /// A misspelled setting would change nothing, and no run would notice.
     #[test]
     fn every_setting_is_one_of_the_dynamic_configuration() {
         let read = Dynamic::from_value(Some(&all().patch()));

@@ -1,36 +1,37 @@
-//! Clustered stories: a quiet cluster, and then a few faults that have to do with each other, within
-//! seconds. What a long life of scattered ones meets once in ten thousand seeds, such stories meet in a minute.
+//! Generates clustered scenarios: a quiet cluster, followed by a few related faults within seconds
+//! of each other. These scenarios find in a minute what long runs with scattered faults find once
+//! in ten thousand seeds.
 use super::{Plan, Wanted, config, standby_section};
 use crate::engine::rng::Rng;
 use crate::fault::random::{self, DRAWN};
 use crate::fault::{Fault, Target};
 use surus_pure::cluster::Millis;
 
-/// The time of the first fault in ms: the cluster is created and streams.
+/// The time of the first fault in ms, by which the cluster is bootstrapped and streaming.
 const BEGIN: Millis = 12_000;
 
-/// The subject that the faults of one story have in common.
+/// The theme that the faults of one scenario share.
 #[derive(Clone, Copy)]
 enum Theme {
-    /// A copy is made while its source changes, and is disturbed.
+    /// A replica build is disturbed while its source changes.
     Copy,
-    /// Members come and go, and the majority with them.
+    /// Members leave and join, which affects the majority.
     Vote,
     /// A node loses its state directory.
     State,
-    /// The other site, and the section that names it.
+    /// The other site or the `standby_cluster` section changes.
     Site,
-    /// The operator orders the next leader, and the present one dies.
+    /// The operator chooses the next leader, and the current leader fails.
     Order,
     /// Settings and tags change.
     Settings,
-    /// The cluster is paused, and something happens to its leader.
+    /// The cluster is paused, and a fault hits its leader.
     Pause,
-    /// Anything.
+    /// Any fault.
     Any,
 }
 
-/// The kinds of faults that themes add to those which every seed can draw.
+/// The fault kinds that themes generate in addition to the kinds that every seed can generate.
 const KINDS: [&str; 15] = [
     "cancel_build",
     "fail_operations",
@@ -60,12 +61,12 @@ const THEMES: [Theme; 8] = [
     Theme::Any,
 ];
 
-/// True when some story has faults of this kind.
+/// Returns true if clustered scenarios can contain faults of this kind.
 pub fn has_kind(kind: &str) -> bool {
     KINDS.contains(&kind) || DRAWN.contains(&kind)
 }
 
-/// A clustered story from the seed, of the wanted faults.
+/// Generates a clustered scenario from the seed, using the requested faults.
 pub fn plan(seed: u64, wanted: &Wanted) -> Plan {
     assert!(wanted.kinds.iter().all(|kind| has_kind(kind)), "{:?}", wanted.kinds);
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9) ^ 0xDE45_E000);
@@ -117,7 +118,7 @@ fn draw_settings(plan: &mut Plan, rng: &mut Rng, is_standby: bool) {
     plan.stream_ms_max = [40, 400, 1500][rng.below(3)];
 }
 
-/// One fault of the theme; half of them hit the same node.
+/// Generates one fault of the theme. Half of the faults hit the same node.
 fn draw_fault(theme: Theme, one: Target, rng: &mut Rng, plan: &Plan, kinds: &[String]) -> Fault {
     let ms = rng.between(500, 12_000);
     let target = if rng.in_thousand(500) { one } else { Target::draw(rng, plan.nodes) };
@@ -163,7 +164,7 @@ fn draw_fault(theme: Theme, one: Target, rng: &mut Rng, plan: &Plan, kinds: &[St
 mod tests {
     use super::*;
 
-    /// None is quiet, and nothing else happens.
+    /// Every scenario has faults, and only of the requested kind.
     #[test]
     fn every_kind_can_be_asked_for() {
         for kind in KINDS.iter().chain(&DRAWN) {

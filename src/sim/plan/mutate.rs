@@ -1,16 +1,17 @@
-//! Stories told again: the same cluster and faults, other random numbers, and every fault a little
-//! earlier or later.
+//! Generates variations of scenarios, with the same cluster and faults but different random numbers
+//! and slightly shifted fault times.
 //!
-//! A story that shows a fault of the code does so by one order of events. When the simulator draws
-//! its numbers in another order, that moment is over; some of the story's neighbours still have it.
+//! A scenario exposes a bug through one particular order of events. If the simulator consumes its
+//! random numbers in a different order, the scenario may no longer hit that order, but some of its
+//! variations still do.
 use super::Plan;
 use crate::engine::rng::Rng;
 use surus_pure::cluster::Millis;
 
-/// By how much the faults of one variation move at most, in ms.
+/// The possible limits in ms by which one variation shifts its faults.
 const MOVED_MS: [Millis; 4] = [0, 20, 200, 1500];
 
-/// A variation of one of the stories.
+/// Returns a variation of one of the given scenarios.
 pub fn varied(seed: u64, stories: &[Plan]) -> Plan {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9));
     let mut plan = Plan { seed, ..stories[rng.below(stories.len())].clone() };

@@ -1,7 +1,7 @@
-//! Plans from a seed: settings, links, and a few faults over a minute.
+//! Generates plans from a seed: settings, link quality and a few faults over about a minute.
 //!
-//! Every kind of trouble has randomness of its own, so that a new kind does not turn the faults of
-//! known seeds into others.
+//! Each kind of fault uses a separate random generator, so that adding a kind does not change the
+//! faults of known seeds.
 use super::correlated;
 use super::mutate::varied;
 use super::{Adopts, Plan, Wanted, config, standby_section};
@@ -13,12 +13,12 @@ use crate::model::link::LinkProfile;
 mod operator;
 
 impl Plan {
-    /// Everything from the seed.
+    /// Generates the entire plan from the seed.
     pub fn drawn(seed: u64) -> Plan {
         Plan::drawn_as(seed, &Wanted::default())
     }
 
-    /// From the seed what was not asked for.
+    /// Generates a plan from the seed, except for the aspects that `wanted` specifies.
     pub fn drawn_as(seed: u64, wanted: &Wanted) -> Plan {
         if !wanted.stories.is_empty() {
             return varied(seed, &wanted.stories);
@@ -72,7 +72,7 @@ impl Plan {
         self.write_ms_max = [30, 120, 400][rng.below(3)];
     }
 
-    /// Clocks, links and disks that are not as they should be.
+    /// Generates imperfect clocks, links and disks.
     fn draw_quality(&mut self, rng: &mut Rng) {
         self.ppm = (0..self.nodes).map(|_| drift(rng)).collect();
         if rng.in_thousand(400) {
@@ -90,7 +90,7 @@ impl Plan {
         let (nodes, ttl_ms) = (self.nodes, self.ttl_ms);
         let mut at = rng.between(3_000, 15_000);
         if rng.in_thousand(150) && nodes > 1 {
-            // Two that cannot see each other while the cluster is founded.
+            // Partition two nodes while the Raft cluster is being formed.
             let (from, ms) = (rng.below(nodes), rng.between(3_000, 15_000));
             let to = (from + 1 + rng.below(nodes - 1)) % nodes;
             self.faults.push((1, Fault::CutOneWay { from, to, ms }));
@@ -106,8 +106,8 @@ impl Plan {
         self.heal_at = at + rng.between(100, 3 * ttl_ms);
     }
 
-    /// In every eighth seed the standbys of an asynchronous cluster fall behind, and then the leader
-    /// dies: a member that lags too much may not lead.
+    /// For every eighth seed, makes the standbys of an asynchronous cluster fall behind and then
+    /// kills the leader. A member that lags too much must not become the leader.
     fn let_standbys_lag(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0xFA11_BE41);
         if self.synchronous || self.standby || self.seed % 8 != 5 {
@@ -122,8 +122,8 @@ impl Plan {
         self.heal_at = self.heal_at.max(at + ms + 2 * self.ttl_ms);
     }
 
-    /// Hosts sleep, lose their state directory, are replaced or switched on late; polls are slow, and
-    /// settings come into force late.
+    /// Adds host faults: hosts are suspended, lose their state directory, are replaced or start
+    /// late. Also slows down polls and configuration reloads.
     fn trouble_hosts(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x0B5E_1BED);
         if self.nodes > 3 && rng.in_thousand(300) {
@@ -158,8 +158,8 @@ impl Plan {
         }
     }
 
-    /// In one seed of eight each, operations hang, or the data is removed under a server. Some clusters
-    /// are created without a script.
+    /// Makes operations hang for one seed in eight, and removes the data under a running server for
+    /// another one in eight. Some clusters are bootstrapped without a script.
     fn trouble_operations(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x6011_EF11);
         let at = rng.between(4_000, self.heal_at.max(4_001));
@@ -175,8 +175,8 @@ impl Plan {
         }
     }
 
-    /// In one seed of four `failsafe_mode` is on. In half of these most members are witnesses, which are
-    /// lost all at once: the leader goes on, or another one follows it.
+    /// Enables `failsafe_mode` for one seed in four. In half of those, most members are witnesses
+    /// that all fail together, so the leader either continues or is replaced.
     fn lose_witnesses(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0xFA11_5AFE);
         if self.standby || !rng.in_thousand(250) {
@@ -198,7 +198,8 @@ impl Plan {
                     0 => Fault::Freeze { target, ms },
                     1 => Fault::PowerCut { target, ms },
                     2 => Fault::Isolate { target, ms },
-                    // They hear each other, and whoever else there is: another member may be chosen.
+                    // The witnesses still reach each other and the other members, so another leader
+                    // may be chosen.
                     _ => {
                         self.faults.push((at, Fault::CutOneWay { from: node, to: one, ms }));
                         Fault::CutOneWay { from: one, to: node, ms }
@@ -210,8 +211,9 @@ impl Plan {
         }
     }
 
-    /// A standby cluster. Its remote goes away and comes back, or the section slips; not both in
-    /// one run, as a slip while the remote is away promotes rightly.
+    /// Turns the plan into a standby cluster. Either the remote site fails and returns, or the
+    /// `standby_cluster` section is removed by mistake. A run never has both, because removing the
+    /// section while the remote is down correctly causes a promotion.
     fn follow_another_site(&mut self, rng: &mut Rng) {
         self.standby = true;
         self.config["standby_cluster"] = standby_section();
@@ -238,7 +240,8 @@ impl Plan {
     }
 }
 
-/// The drift of one clock in parts per million; half of the clocks are as wrong as they may be.
+/// Returns a random clock drift in parts per million. Half of the clocks have the maximum allowed
+/// drift.
 fn drift(rng: &mut Rng) -> i64 {
     match rng.below(4) {
         0 => -PPM_MAX,

@@ -1,8 +1,9 @@
-//! A scenario: a cluster's settings, a story of faults, and what must come of it, as a file.
+//! Scenario files, which contain a cluster's settings, a sequence of faults and the expected
+//! results.
 //!
 //! ```yaml
 //! scenario: The leader's host dies.
-//! source: users-and-peers 4.3, 24
+//! source: example
 //! cluster: {nodes: 3, seed: 7, config: {ttl: 3, loop_wait: 1, synchronous_mode: true}}
 //! story:
 //!   - {at_ms: 9950, expect: {leader: some}}
@@ -10,9 +11,9 @@
 //!   - {at_ms: 15000, expect: {leader: another, lost: 0}}
 //! ```
 //!
-//! Everything under `cluster` has a default ([`Plan::quiet`]); `config` is the dynamic configuration as
-//! the founder writes it. All seven promises are checked
-//! besides, and after `heal_at` the cluster has to become well.
+//! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
+//! configuration. All seven promises are checked in addition to the expectations, and the cluster
+//! must become healthy after `heal_at`.
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
@@ -45,60 +46,62 @@ struct Moment {
     expect: Option<Expect>,
 }
 
-/// Expectations at one moment; what is not named is not checked.
+/// The expectations at one point in time. Omitted fields are not checked.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
-    /// `some`, `none`, `same` or `another` than at the last check, or a node, `n1`.
+    /// The expected leader: `some`, `none`, a node such as `n1`, or `same` or `another` relative to
+    /// the previous check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The timeline of the server that accepts writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,
-    /// Promotions so far, the first start included.
+    /// The number of promotions so far, including the first start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promotions: Option<u64>,
-    /// Copies of a data directory that were completed so far.
+    /// The number of completed copies of a data directory so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<u64>,
-    /// Acknowledged commits that are gone.
+    /// The number of lost acknowledged commits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// Members that vote in Raft.
+    /// The number of Raft voters.
     pub voters: Option<usize>,
-    /// Replication slots of the server that accepts writes.
+    /// The number of replication slots on the server that accepts writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slots: Option<usize>,
-    /// How often the consumers of logical slots have begun, the first time included.
+    /// The number of times that logical slot consumers have started from scratch, including the
+    /// first time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer_begins: Option<u64>,
-    /// True when one member accepts writes and all others stream from it.
+    /// Whether one member accepts writes and all other members stream from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub well: Option<bool>,
-    /// True when the cluster has its identity.
+    /// Whether the cluster has a system identifier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initialized: Option<bool>,
 }
 
-/// A story that can be run.
+/// A parsed scenario that is ready to run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// One sentence for people.
+    /// A short human-readable description.
     pub title: String,
-    /// The origin of the story; may be empty.
+    /// The origin of the scenario; may be empty.
     pub source: String,
     /// The cluster and its faults.
     pub plan: Plan,
-    /// Expectations, and the real time of each, in ms.
+    /// The expectations, each with its real time in ms.
     pub expects: Vec<(Millis, Expect)>,
 }
 
 impl Scenario {
-    /// Reads a file's text.
+    /// Parses a scenario file.
     ///
     /// # Errors
-    /// One sentence with line and column.
+    /// Returns a one-line error with the line and column.
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
         let file: File = serde_saphyr::from_str(text).map_err(|error| plain(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
@@ -127,7 +130,7 @@ impl Scenario {
         Ok(Scenario { title: file.scenario, source: file.source, plan, expects })
     }
 
-    /// The file's text that parses to this.
+    /// Serializes the scenario as a scenario file.
     pub fn text(&self) -> String {
         let faults = self.plan.faults.iter().map(|(at_ms, fault)| Moment {
             at_ms: *at_ms,
@@ -147,10 +150,10 @@ impl Scenario {
         serde_saphyr::to_string(&file).unwrap_or_else(|error| error.to_string())
     }
 
-    /// Runs it to its end.
+    /// Runs the scenario to completion.
     ///
     /// # Errors
-    /// The promise or the expectation that was broken.
+    /// Returns the promise or expectation that was violated.
     pub fn run(&self, verbose: bool) -> Result<Summary, Box<Failure>> {
         let mut expects = self.expects.iter();
         let mut next = expects.next();
@@ -171,7 +174,8 @@ impl Scenario {
 /// The largest cluster that can be simulated.
 const NODES_MAX: usize = 9;
 
-/// The parser's error without its drawing of the place: `line 3 column 23: unknown variant …`.
+/// Returns the parser's error without its source excerpt, such as `line 3 column 23: unknown
+/// variant …`.
 pub fn plain(error: &serde_saphyr::Error) -> String {
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()

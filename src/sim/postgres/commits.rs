@@ -1,7 +1,7 @@
-//! Commits: from a client's transaction to its acknowledgement.
+//! Simulates commits, from a client's transaction to its acknowledgment.
 //!
-//! A commit waits for the flush of the primary's own WAL, and for synchronous standbys once the
-//! checkpointer has read that some are named.
+//! A commit waits for the primary's local WAL flush. It also waits for synchronous standbys once
+//! the checkpointer has read a nonempty synchronous_standby_names.
 use super::{Sender, Server};
 use crate::check::safety::{durability, leader_completeness, strict_sync};
 use crate::engine::event::{Event, HostEvent};
@@ -10,10 +10,10 @@ use crate::model::client::Commit;
 use crate::model::host::Host;
 use surus_pure::postgres::guc::sync_standby_names;
 
-/// The time after which a flush that waits for a stuck disk is tried again, in ms.
+/// The retry interval for a flush on a stuck disk, in ms.
 const STUCK_MS: u64 = 50;
 
-/// The clients give a transaction to every primary that takes writes, and do so again after a while.
+/// Sends a transaction to every primary that accepts writes, and schedules the next client write.
 pub fn write(world: &mut World) {
     let wait = world.ctx.rng.between(5, world.ctx.plan.write_ms_max);
     world.ctx.after(wait, Event::Client);
@@ -37,7 +37,7 @@ pub fn write(world: &mut World) {
     }
 }
 
-/// A commit asks for its flush; later ones go along with it.
+/// Requests the WAL flush for a commit. Later commits share a pending flush.
 fn flush_soon(world: &mut World, at: usize) {
     let is_stuck = world.hosts[at].data_is_stuck(&world.ctx);
     let (postgres, ctx) = (&mut world.hosts[at].postgres, &mut world.ctx);
@@ -52,7 +52,8 @@ fn flush_soon(world: &mut World, at: usize) {
     }
 }
 
-/// The primary flushes its WAL, unless the disk under it is stuck: that of the daemon's state may be another one.
+/// Flushes the primary's WAL unless its data disk is stuck. The daemon's state directory may be on
+/// a different disk.
 pub fn flush(world: &mut World, at: usize, generation: u64) {
     let host = &mut world.hosts[at];
     if !host.postgres.is_generation(generation) {
@@ -66,7 +67,7 @@ pub fn flush(world: &mut World, at: usize, generation: u64) {
     release(world, at);
 }
 
-/// The primary learns how many records a standby has flushed.
+/// Records on the primary how many records a standby has flushed.
 pub fn standby_flushed(
     world: &mut World,
     at: usize,
@@ -80,7 +81,8 @@ pub fn standby_flushed(
     release(world, at);
 }
 
-/// The checkpointer has read its files: from now on commits wait for standbys, or do not.
+/// Applies the synchronous_standby_names that the checkpointer has just read, which determines
+/// whether commits wait for standbys.
 pub fn names_in_force(world: &mut World, at: usize, generation: u64) {
     let postgres = &mut world.hosts[at].postgres;
     if !postgres.is_generation(generation) {
@@ -92,7 +94,7 @@ pub fn names_in_force(world: &mut World, at: usize, generation: u64) {
     release(world, at);
 }
 
-/// Acknowledges every commit that waits for nothing any more.
+/// Acknowledges every commit that no longer has to wait.
 pub fn release(world: &mut World, at: usize) {
     let host = &world.hosts[at];
     let may_end = host.postgres.server.as_ref().is_some_and(may_end_waiting);
@@ -102,11 +104,11 @@ pub fn release(world: &mut World, at: usize) {
     let (own, theirs) = (host.postgres.flushed(), flushed_by_standbys(&world.hosts, host));
     let flushed = theirs.map_or(own, |theirs| theirs.min(own));
     let epoch = host.guard.epoch();
-    // The log knows the synchronous standbys of this leader: from then on nothing may be lost.
+    // Once the Raft log lists this leader's synchronous standbys, no commit may be lost.
     let protected = epoch.is_some_and(|of| world.checks.synchronous_epochs.contains(&of));
     let (now, epoch) = (world.ctx.now, epoch.unwrap_or(0));
-    // In the moment in which a suspended host goes on, P2 rests on synchronous standbys: a leader
-    // that waits for none, while another has its lease, acknowledges what is lost.
+    // Just after a suspended host resumes, P2 depends on synchronous standbys. A leader that waits
+    // for none, while another member holds the lease, acknowledges commits that are lost.
     let wakes = now < host.guard.waking_until;
     let deposed = || newest(&world.hosts).is_some_and(|core| core.cluster().epoch > epoch);
     let excused = wakes && (!protected || theirs.is_none() && deposed());
@@ -132,23 +134,25 @@ pub fn release(world: &mut World, at: usize) {
     }
 }
 
-/// False where no commit waits, or the first goes on waiting for certain: no standby has it.
+/// Returns false if no commit is waiting, or if the first commit must keep waiting because no
+/// standby has it.
 fn may_end_waiting(server: &Server) -> bool {
     let has_it = |index: usize| server.senders.values().any(|sender| sender.flushed > index);
     server.waiting.front().is_some_and(|(index, _)| !server.waits || has_it(*index))
 }
 
-/// Records that enough synchronous standbys have flushed; `None` when commits wait for none.
+/// Returns the number of records that enough synchronous standbys have flushed, or `None` if
+/// commits do not wait for standbys.
 fn flushed_by_standbys(hosts: &[Host], primary: &Host) -> Option<usize> {
     let server = primary.postgres.server.as_ref().filter(|server| server.waits)?;
     let named = sync_standby_names::read(&primary.postgres.cluster()?.synchronous_standby_names);
-    // None is named any more, and the checkpointer has not read that yet.
+    // The setting is now empty, but the checkpointer has not read it yet.
     let Some((number, names)) = named else { return Some(0) };
     let of = |name: &String| {
         let sender = server.senders.iter().find(|(other, _)| hosts[**other].name == *name);
         sender.map(|(_, sender)| sender.flushed)
     };
-    // Surus lets PostgreSQL wait for all that it names, or for any `number` of them.
+    // Surus makes PostgreSQL wait either for all listed standbys or for any `number` of them.
     let mut flushed: Vec<usize> = names.iter().filter_map(of).collect();
     flushed.sort_by_key(|flushed| std::cmp::Reverse(*flushed));
     Some(flushed.get(number - 1).copied().unwrap_or(0))
@@ -162,7 +166,7 @@ mod tests {
     use crate::postgres::wal::Wal;
     use crate::testing::quiet_cluster;
 
-    /// The third record is the first that waits.
+    /// The first waiting commit is the third record.
     #[test]
     fn a_commit_is_looked_at_when_it_may_be_acknowledged() {
         let may_end = |waits: bool, flushed: usize| {
@@ -180,7 +184,8 @@ mod tests {
         assert_eq!([may_end(true, 2), may_end(true, 3)], [false, true]);
     }
 
-    /// Clients hung wherever the daemon's log did; and where flushes take no time, a disk that hangs took commits.
+    /// A stuck Raft log disk must not block clients unless it also holds the data. A stuck data
+    /// disk must block commits even if flushes take no time.
     #[test]
     fn commits_wait_for_the_disk_under_the_data_alone() {
         let (mut world, leader) = quiet_cluster();

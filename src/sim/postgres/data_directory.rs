@@ -1,4 +1,4 @@
-//! The content of a data directory: a cluster with its WAL.
+//! The content of a simulated data directory: a cluster and its WAL.
 use super::slots::Slots;
 use super::wal::Wal;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -7,32 +7,33 @@ use surus_pure::postgres::wal::timeline_history::{Left, Lineage};
 /// A complete data directory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// The system identifier; every copy has that of its source.
+    /// The system identifier, which every copy inherits from its source.
     pub system_identifier: u64,
     /// All WAL since the cluster was created.
     pub wal: Wal,
-    /// `standby.signal` lies there.
+    /// Whether `standby.signal` exists.
     pub standby: bool,
-    /// The server was shut down in good order.
+    /// Whether the server was shut down cleanly.
     pub clean: bool,
-    /// Restored and still on its way to its target.
+    /// Whether the cluster was restored and has not reached its recovery target yet.
     pub recovers: bool,
-    /// The operator's script has run.
+    /// Whether the operator's script has run.
     pub scripted: bool,
-    /// Its creation is complete: the marker is gone.
+    /// Whether bootstrap is complete and its marker file is removed.
     pub sealed: bool,
-    /// Copied or rewound, and not consistent before it has streamed what its source wrote meanwhile.
+    /// Whether the data was copied or rewound and is inconsistent until it streams the WAL that its
+    /// source wrote meanwhile.
     pub unripe: bool,
-    /// The id of this copy; 0 while it has none.
+    /// The copy ID, or 0 if none is assigned yet.
     pub copy: u64,
-    /// `synchronous_standby_names` as it stands in the configuration files.
+    /// The value of `synchronous_standby_names` in the configuration files.
     pub synchronous_standby_names: String,
-    /// Its replication slots. No copy has those of its source.
+    /// The replication slots, which a copy does not inherit from its source.
     pub slots: Slots,
 }
 
 impl Cluster {
-    /// A cluster that was created, or copied, long ago, and stopped in good order.
+    /// Returns a cluster that was created or copied earlier and shut down cleanly.
     pub fn whole(system_identifier: u64, wal: Wal, standby: bool) -> Cluster {
         let slots = Slots::none(wal.len());
         Cluster {
@@ -50,7 +51,7 @@ impl Cluster {
         }
     }
 
-    /// The identity and history that a server shows to a standby or to `pg_rewind`.
+    /// Returns the identity and history that a server reports to a standby or to `pg_rewind`.
     pub fn lineage(&self) -> Lineage {
         Lineage {
             system_identifier: self.system_identifier.to_string(),
@@ -60,7 +61,8 @@ impl Cluster {
         }
     }
 
-    /// The state in which it was left; a shutdown checkpoint is the last that it wrote.
+    /// Returns how the last run ended. After a clean shutdown, the shutdown checkpoint is the last
+    /// record.
     pub fn left(&self) -> Left {
         let end = self.wal.lsn();
         match (self.standby, self.clean) {
@@ -74,10 +76,10 @@ impl Cluster {
 /// The content of a data directory.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Data {
-    /// Nothing, or no directory.
+    /// An empty or missing directory.
     Empty,
-    /// A copy (or an initdb) that was never finished.
+    /// An unfinished base backup or initdb.
     Incomplete,
-    /// A whole cluster.
+    /// A complete cluster.
     Present(Cluster),
 }

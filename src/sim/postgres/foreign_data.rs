@@ -1,4 +1,5 @@
-//! Data that Surus did not make: another cluster's, or the very cluster that is to be taken in.
+//! Creates data that Surus did not create: a foreign cluster, or an existing cluster that is to be
+//! adopted.
 use super::data_directory::{Cluster, Data};
 use super::wal::Wal;
 use crate::model::host::Host;
@@ -6,17 +7,18 @@ use crate::plan::{Adopts, Plan};
 
 /// The system identifier of the first foreign cluster.
 const FOREIGN: u64 = 5_000_000;
-/// The system identifier of the cluster that was there before Surus.
+/// The system identifier of the cluster that existed before Surus.
 const ADOPTED: u64 = 4_000_000;
-/// Records of either.
+/// The number of WAL records in either cluster.
 const RECORDS: u64 = 40;
 
-/// A cluster that has nothing to do with this one, and is different for every `number`.
+/// Returns an unrelated cluster, which is different for every `number`.
 pub fn cluster(number: u64) -> Cluster {
     old_cluster(FOREIGN + 1000 * number, false)
 }
 
-/// Lays down the data that Surus finds when it first starts, and starts the servers that run already.
+/// Creates the data that Surus finds at its first start, and starts the servers that are already
+/// running by then.
 pub fn lay_down(hosts: &mut [Host], plan: &Plan) {
     if plan.adopts == Adopts::Nothing || plan.standby {
         return;

@@ -1,11 +1,12 @@
-//! The permanent logical slots of the simulated servers, and their consumers; only in stories with
-//! `has_consumer`, as replicas restart for their copies.
+//! Simulates permanent logical slots and their consumers. This applies only to scenarios with
+//! `has_consumer`, because replicas restart to load their slot copies.
 //!
-//! Where a copy begins, how far it moves, and whether a consumer may go on with it are decided by the
-//! values that decide in production. Made up is what PostgreSQL up to version 16 does with them.
+//! The production code decides where a copy starts, how far it advances and whether a consumer may
+//! continue with it. Only the behavior of PostgreSQL up to version 16 is simulated.
 //!
-//! Absent on purpose: PostgreSQL 17, which copies slots itself; copies without their WAL; and deleted catalog rows,
-//! as a copy is moved and judged in one instant here.
+//! Three things are deliberately not simulated: the native slot synchronization of PostgreSQL 17,
+//! copies whose WAL is missing, and removed catalog rows, because a copy is advanced and validated
+//! in one instant here.
 use super::data_directory::Cluster;
 use super::slots::LogicalSlot;
 use crate::check::safety::logical_continuity::{given_up, skipped, stands_still};
@@ -22,10 +23,11 @@ use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Decoding;
 use surus_pure::postgres::slot::slot_name;
 
-/// The time after which a consumer may go away or come back, in ms: it is away for one in three.
+/// The period in ms after which a consumer may disconnect or reconnect. It is disconnected for one
+/// period in three.
 const READS_MS: Millis = 5_000;
 
-/// Sees to the logical slots of this node, whose PostgreSQL answers, and judges what came of it.
+/// Maintains the logical slots of a node whose PostgreSQL responds, and checks the result.
 pub fn keep_logical_slots(world: &mut World, at: usize) {
     if !world.ctx.plan.has_consumer {
         return;
@@ -44,8 +46,8 @@ pub fn keep_logical_slots(world: &mut World, at: usize) {
     }
 }
 
-/// Before a start as a standby: copies that were read take effect. pg_rewind and pg_basebackup leave neither
-/// slots nor `standby.signal`.
+/// Installs the staged slot copies before a start as a standby. pg_rewind and pg_basebackup leave
+/// neither slots nor `standby.signal`.
 pub fn install(host: &mut Host) {
     let notes = &mut host.disk.slots;
     let Some(cluster) = host.postgres.cluster_mut() else { return };
@@ -57,7 +59,8 @@ pub fn install(host: &mut Host) {
     }
 }
 
-/// The standbys that stream from here say which deleted rows their slots need (`hot_standby_feedback`).
+/// Records which deleted rows the slots on this node's streaming standbys still need
+/// (`hot_standby_feedback`).
 fn note_needs(world: &mut World, at: usize) {
     for sender in walsenders(&world.hosts[at].postgres, &world.ctx) {
         let standby = world.hosts.iter().find(|host| host.name == sender.application_name);
@@ -71,7 +74,8 @@ fn note_needs(world: &mut World, at: usize) {
 
 // ---- on the leader
 
-/// After a promotion, before a consumer comes: copies with which none may go on are dropped.
+/// Drops the slot copies that no consumer may continue with, after a promotion and before any
+/// consumer connects.
 pub fn lead_on(host: &mut Host, ctx: &Context) {
     let Some(daemon) = host.daemon.as_ref().filter(|_| ctx.plan.has_consumer) else { return };
     let wanted = wanted(daemon.core.dynamic());
@@ -115,7 +119,8 @@ fn lead(
     }
 }
 
-/// The consumer reads on at this leader. Where its slot is gone it makes one, as many do, and begins anew.
+/// Lets the consumer read from this leader. If its slot is missing, it creates one and
+/// resynchronizes, as many real consumers do.
 fn consume(
     host: &mut Host,
     consumer: &mut Consumer,
@@ -171,7 +176,7 @@ fn follow(
     stands_still(&world.hosts[at], sql.replay_lsn)
 }
 
-/// Takes account of this replica's copies; the next steps.
+/// Updates the recorded state of this replica's slot copies and returns the next steps.
 fn decide<'w>(
     host: &Host,
     now: Millis,
@@ -187,7 +192,8 @@ fn decide<'w>(
     Some(replica.steps(wanted, known))
 }
 
-/// The leader's slot, if it can be asked for, and the WAL behind it is here.
+/// Returns the leader's slot if the leader can be queried and this replica has the WAL up to the
+/// slot's position.
 fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
     let own = &world.hosts[at];
     let leader = own.daemon.as_ref()?.core.cluster().lease.as_ref()?.holder;
@@ -197,7 +203,7 @@ fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
     (slot.confirmed <= own.postgres.cluster()?.wal.len()).then(|| slot.clone())
 }
 
-/// Restarts this replica in its turn, if copies wait for that.
+/// Restarts this replica when its turn comes, if staged slot copies need a restart.
 fn restart_for(world: &mut World, at: usize, waits: &[&str]) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     let now = host.local(ctx);

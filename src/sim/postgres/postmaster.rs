@@ -1,13 +1,13 @@
-//! The life of a running server: it becomes ready, is promoted, and ends.
+//! The lifecycle of a running server: startup, promotion and exit.
 use super::replication::{needs_more_wal, send_the_rest};
 use crate::check::safety::{durability, unique_timeline};
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
 
-/// The time after which a standby that is not consistent yet is asked again, in ms.
+/// The interval at which a standby that is not consistent yet is checked again, in ms.
 const CONSISTENT_MS: u64 = 200;
 
-/// A postmaster is done with its start: it accepts connections, or fails.
+/// Completes the startup of a postmaster, which then either accepts connections or fails.
 pub fn ready(world: &mut World, at: usize, generation: u64) {
     if !world.hosts[at].postgres.is_generation(generation) {
         return;
@@ -24,7 +24,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     host.postgres.server.iter_mut().for_each(|server| {
         server.accepts = true;
         if server.in_recovery && is_delayed {
-            server.replayed /= 2; // consistent, and not at the end of its WAL
+            server.replayed /= 2; // consistent, but not at the end of its WAL
         }
     });
     host.guard.note_right(host.postgres.runs(), ctx);
@@ -35,7 +35,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     }
 }
 
-/// A standby leaves recovery and begins its next timeline.
+/// Completes a promotion: the standby leaves recovery and starts its next timeline.
 pub fn promoted(world: &mut World, at: usize, generation: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     if !host.postgres.is_generation(generation) {
@@ -62,7 +62,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     world.ctx.log(at, &format!("PostgreSQL was promoted to timeline {timeline}"));
 }
 
-/// Surus leads with this server from now on, if it has a guard, also where it was promoted by hand.
+/// Makes a manually promoted server the managed leader, provided that its guard is armed.
 pub fn take_over(world: &mut World, at: usize) {
     let host = &mut world.hosts[at];
     if !host.postgres.is_made_by_hand() || host.guard.armed_epoch(world.ctx.now).is_none() {
@@ -74,7 +74,7 @@ pub fn take_over(world: &mut World, at: usize) {
     }
 }
 
-/// A server ends, `clean` after a shutdown in good order.
+/// Completes the exit of a server. `clean` is true after an orderly shutdown.
 pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
     if !world.hosts[at].postgres.is_generation(generation) {
         return;

@@ -1,4 +1,5 @@
-//! Replication between simulated servers: the source of a stream or copy, and the WAL that a standby receives.
+//! Replication between simulated servers: resolves the source of a stream or base backup and
+//! transfers WAL to standbys.
 use super::data_directory::Cluster;
 use super::slots::Slots;
 use crate::engine::event::HostEvent;
@@ -8,14 +9,15 @@ use crate::model::remote_site::REMOTE;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Source;
 
-/// The longest time that a standby needs to connect to its upstream, in ms.
+/// The maximum time that a standby needs to connect to its upstream server, in ms.
 const CONNECTS_MS_MAX: Millis = 200;
 
-/// The time after which a standby reports to its upstream again though nothing has come: a report may have been
+/// The interval at which an idle standby repeats its status report, because a report may have been
 /// lost.
 const REPORTS_MS: Millis = 200;
 
-/// The node that a source names, or [`REMOTE`]; `None` for an address that is no node's.
+/// Returns the node that a source refers to, or [`REMOTE`]. Returns `None` if no node has the
+/// address.
 pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
     if source.is_remote() {
         return Some(REMOTE);
@@ -24,14 +26,15 @@ pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
     (at < nodes).then_some(at)
 }
 
-/// The member that a source names, if its PostgreSQL answers and can be reached from here.
+/// Returns the member that a source refers to, if its PostgreSQL responds and is reachable from
+/// node `at`.
 pub fn answering(world: &World, at: usize, source: &Source) -> Option<usize> {
     let from = node_of(source, world.hosts.len()).filter(|from| *from != at && *from != REMOTE)?;
     let answers = world.hosts[from].postgres.answers();
     (answers && world.network.reaches(at, from)).then_some(from)
 }
 
-/// A copy of a node's data, or of the other site's, with all WAL that is flushed there.
+/// Returns a copy of the data of a node or the other site, with all WAL that is flushed there.
 pub fn copy_of(world: &World, from: usize) -> Option<Cluster> {
     if from == REMOTE {
         return Some(world.remote.copy());
@@ -43,8 +46,8 @@ pub fn copy_of(world: &World, from: usize) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// True while a standby is not consistent yet, and accepts no connections: its copy was cut short, and no
-/// upstream has the missing WAL.
+/// Returns true while a standby is not consistent and accepts no connections, because its copy is
+/// truncated and no upstream server has the missing WAL.
 pub fn needs_more_wal(world: &mut World, at: usize) -> bool {
     let postgres = &world.hosts[at].postgres;
     let (Some(server), Some(cluster)) = (&postgres.server, postgres.cluster()) else {
@@ -66,7 +69,8 @@ fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>
     reached && copy_of(world, from).is_some_and(|theirs| ours.wal.is_prefix_of(&theirs.wal))
 }
 
-/// A standby receives WAL that its upstream has, if both run and their histories agree.
+/// Streams WAL to a standby from its upstream server, if both are running and their histories
+/// agree.
 pub fn stream(world: &mut World, at: usize) {
     let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
     let server = world.hosts[at].postgres.server.as_ref();
@@ -83,8 +87,8 @@ pub fn stream(world: &mut World, at: usize) {
     }
 }
 
-/// Lets a standby replay what it held when it started, unless that is delayed. False while a part is left: until then
-/// PostgreSQL asks no upstream for more.
+/// Lets a standby replay the WAL that it had at startup, unless replay is delayed. Returns false
+/// while some remains, because PostgreSQL does not request more WAL until then.
 fn replay(host: &mut Host, now: Millis) -> bool {
     let held = host.postgres.cluster().map_or(0, |cluster| cluster.wal.len());
     let server = host.postgres.server.as_mut().filter(|server| server.in_recovery);
@@ -119,7 +123,7 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
     }
 }
 
-/// A standby receives WAL of the other site, if it is a copy of it.
+/// Streams WAL from the other site to a standby that is a copy of that site.
 fn stream_from_remote(world: &mut World, at: usize) {
     let count = 1 + world.ctx.rng.below(30);
     let remote = &world.remote;
@@ -131,8 +135,8 @@ fn stream_from_remote(world: &mut World, at: usize) {
     }
 }
 
-/// Sends the rest of a server's WAL to all standbys that stream from it: only then does its shutdown end
-/// (walsender.c: WalSndDone).
+/// Sends a server's remaining WAL to all standbys that stream from it. A shutdown completes only
+/// after that (walsender.c: WalSndDone).
 pub fn send_the_rest(world: &mut World, from: usize) {
     let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
     for at in 0..world.hosts.len() {

@@ -1,11 +1,12 @@
 //! The replication slots of a simulated data directory.
 //!
-//! WAL is kept from the last checkpoint on, and earlier WAL for slots alone. Made up is only what
-//! PostgreSQL does with a slot: which there are, and where they stand, is decided by the values
-//! that decide in production.
+//! WAL is retained from the last checkpoint on, and earlier WAL only for slots. Only PostgreSQL's
+//! handling of slots is simulated. The production code decides which slots exist and how far they
+//! advance.
 //!
-//! Absent on purpose: a stream that ends because its WAL is gone. An archive has it, so that no run
-//! depends on slots; the check (`check/wal_is_kept.rs`) notices all the same.
+//! A stream that fails because its WAL was removed is deliberately not simulated. The WAL is
+//! assumed to be in an archive, so no run depends on slots. The WAL retention check still detects
+//! such a loss.
 use std::collections::BTreeMap;
 
 use super::wal::{RECORD_BYTES, lsn_of};
@@ -18,30 +19,31 @@ use surus_pure::postgres::wal::lsn::Lsn;
 /// A physical slot.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Slot {
-    /// The oldest WAL that it holds.
+    /// LSN of the oldest WAL that the slot retains.
     pub restart_lsn: Lsn,
-    /// A client streams by it.
+    /// Whether a client is streaming through the slot.
     pub active: bool,
-    /// The oldest transaction whose deleted catalog rows its standby needs; 0: none.
+    /// The oldest transaction whose deleted catalog rows the standby needs, or 0 if there is none.
     pub catalog_xmin: u32,
 }
 
 /// A logical slot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogicalSlot {
-    /// The database that it decodes, and the plugin.
+    /// The slot's database and output plugin.
     pub of: Decoding,
-    /// Records that its consumer has confirmed: it holds the WAL behind them.
+    /// The number of records that the consumer has confirmed. The slot retains the WAL after them.
     pub confirmed: usize,
 }
 
 impl LogicalSlot {
-    /// Moves a copy to this position.
+    /// Advances a slot copy to this LSN.
     pub fn advance(&mut self, to: Lsn) {
         self.confirmed = (to.since(lsn_of(0)) / RECORD_BYTES) as usize;
     }
 
-    /// The oldest transaction whose deleted catalog rows it needs: numbers begin with 3.
+    /// Returns the oldest transaction whose deleted catalog rows the slot needs. Transaction IDs
+    /// start at 3.
     fn catalog_xmin(&self) -> u32 {
         3 + self.confirmed as u32
     }
@@ -60,33 +62,34 @@ impl LogicalSlot {
     }
 }
 
-/// A node's notes on logical slots, in its state directory.
+/// A node's records about logical slots, stored in its state directory.
 #[derive(Debug, Default)]
 pub struct Notes {
-    /// Their states, as the node saw them last.
+    /// The slot states that the node last observed.
     pub known: Known,
-    /// Copies of the leader's, which take effect at the next start as a standby.
+    /// Copies of the leader's slots, which take effect at the next start as a standby.
     pub staged: BTreeMap<String, LogicalSlot>,
 }
 
 /// The slots of one data directory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Slots {
-    /// The beginning of the last checkpoint or restartpoint.
+    /// The redo LSN of the last checkpoint or restartpoint.
     pub redo_lsn: Lsn,
-    /// The physical ones, each by its name.
+    /// The physical slots, by name.
     pub all: BTreeMap<String, Slot>,
-    /// The logical ones.
+    /// The logical slots, by name.
     pub logical: BTreeMap<String, LogicalSlot>,
 }
 
 impl Slots {
-    /// No slots, in a data directory that has no WAL but what follows so many records.
+    /// Returns an empty set of slots for a data directory that retains only the WAL after `records`
+    /// records.
     pub fn none(records: usize) -> Slots {
         Slots { redo_lsn: lsn_of(records), all: BTreeMap::new(), logical: BTreeMap::new() }
     }
 
-    /// `pg_replication_slots`.
+    /// Returns the rows of `pg_replication_slots`.
     pub fn rows(&self) -> Vec<sql::Slot> {
         let row = |(name, slot): (&String, &Slot)| sql::Slot {
             name: name.clone(),
@@ -100,23 +103,24 @@ impl Slots {
         self.all.iter().map(row).chain(logical).collect()
     }
 
-    /// The oldest transaction whose deleted catalog rows are needed here; 0: none.
+    /// Returns the oldest transaction whose deleted catalog rows any slot needs, or 0 if there is
+    /// none.
     pub fn catalog_xmin(&self) -> u32 {
         let physical = self.all.values().map(|slot| slot.catalog_xmin).filter(|xmin| *xmin != 0);
         let logical = self.logical.values().map(LogicalSlot::catalog_xmin);
         physical.chain(logical).min().unwrap_or(0)
     }
 
-    /// The client that streams by this slot has everything up to `has`; it may have said more
-    /// before.
+    /// Records that the slot's client has all WAL up to `has`. A higher position that it confirmed
+    /// earlier is kept.
     pub fn confirm(&mut self, name: &str, has: Lsn) {
         if let Some(slot) = self.all.get_mut(name) {
             *slot = Slot { restart_lsn: slot.restart_lsn.max(has), active: true, ..*slot };
         }
     }
 
-    /// Takes a step. A slot in use stays as it is, and none is moved backwards, or beyond the `end`
-    /// of the WAL.
+    /// Applies a maintenance step. An active slot is left unchanged, and no slot moves backwards or
+    /// beyond `end`, the end of the WAL.
     pub fn take(&mut self, name: &str, step: Step, end: Lsn) {
         match step {
             Step::Make => self.make(name),
@@ -132,7 +136,8 @@ impl Slots {
         }
     }
 
-    /// Drops a slot, unless it is in use. A consumer of a logical one comes for a moment.
+    /// Drops a slot unless it is active. A logical slot is never active, because its consumer
+    /// connects only momentarily.
     pub fn remove(&mut self, name: &str) {
         self.all.retain(|other, slot| other != name || slot.active);
         self.logical.remove(name);
@@ -148,7 +153,7 @@ impl Slots {
 mod tests {
     use super::*;
 
-    /// As PostgreSQL does.
+    /// This matches PostgreSQL's behavior.
     #[test]
     fn a_slot_in_use_stays_and_none_goes_back() {
         let mut slots = Slots::none(10);

@@ -1,19 +1,19 @@
-//! WAL as a list of records.
+//! A model of the WAL as a list of records.
 //!
-//! Every record carries a fingerprint of everything before it, so that "is a prefix of" is one
-//! comparison, and a commit that was lost or brought back from the dead is seen.
+//! Every record contains a hash of all preceding records. A prefix test is therefore one
+//! comparison, and a commit that was lost or resurrected is detected.
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-/// Bytes that one record takes in the WAL.
+/// The size of one WAL record in bytes.
 pub const RECORD_BYTES: u64 = 96;
 
-/// One record: a transaction, or the beginning of a timeline.
+/// One record, which is either a transaction or the start of a timeline.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The timeline on which it was written, from 1.
+    /// The timeline on which the record was written, starting at 1.
     pub timeline: u32,
-    /// The transaction, or the beginning of a timeline; never used twice.
+    /// The unique ID of the transaction or timeline start.
     pub id: u64,
     chain: u64,
 }
@@ -23,22 +23,22 @@ pub struct Record {
 pub struct Wal(Vec<Record>);
 
 impl Wal {
-    /// Records in it.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// True for a data directory before its first record.
+    /// Returns true if no record has been written.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The position behind the last record.
+    /// Returns the LSN after the last record.
     pub fn lsn(&self) -> Lsn {
         lsn_of(self.0.len())
     }
 
-    /// The timeline of the last record; 1 without one.
+    /// Returns the timeline of the last record, or 1 if there is none.
     pub fn timeline(&self) -> u32 {
         self.0.last().map_or(1, |record| record.timeline)
     }
@@ -49,28 +49,28 @@ impl Wal {
         self.0.push(Record { timeline, id, chain: surus_pure::random::next(&mut rng) });
     }
 
-    /// True when this transaction is the record with this index.
+    /// Returns true if the record at `index` is the transaction `id`.
     pub fn has(&self, index: usize, id: u64) -> bool {
         self.0.get(index).is_some_and(|record| record.id == id)
     }
 
-    /// The transaction with this index; `None` behind the end.
+    /// Returns the transaction at `index`, or `None` past the end.
     pub fn id(&self, index: usize) -> Option<u64> {
         self.0.get(index).map(|record| record.id)
     }
 
-    /// True when one of the two is a beginning of the other.
+    /// Returns true if one history is a prefix of the other.
     pub fn agrees(&self, other: &Wal) -> bool {
         let both = self.len().min(other.len());
         self.common(other) == both
     }
 
-    /// True when the other history has all of this one.
+    /// Returns true if `other` contains all of this history.
     pub fn is_prefix_of(&self, other: &Wal) -> bool {
         self.len() <= other.len() && self.agrees(other)
     }
 
-    /// The number of records that the two have in common.
+    /// Returns the number of records that both histories have in common.
     pub fn common(&self, other: &Wal) -> usize {
         let both = self.len().min(other.len());
         let same = |at: usize| self.0[at].chain == other.0[at].chain;
@@ -85,35 +85,35 @@ impl Wal {
         low
     }
 
-    /// Removes what follows the first `length` records.
+    /// Truncates the WAL to its first `length` records.
     pub fn cut(&mut self, length: usize) {
         self.0.truncate(length);
     }
 
-    /// At most `count` records that follow the first `length`.
+    /// Returns up to `count` records after the first `length`.
     pub fn after(&self, length: usize, count: usize) -> Vec<Record> {
         self.0[length..(length + count).min(self.len())].to_vec()
     }
 
-    /// The way to the present timeline, as its history file has it.
+    /// Returns the timeline switches that lead to the current timeline, as in its history file.
     pub fn history(&self) -> Vec<Switch> {
         let (mut left, mut begun) = (Vec::new(), 0);
         let timeline_at = |at: usize| self.0.get(at).map(|record| record.timeline);
         while let Some(timeline) = timeline_at(begun).filter(|it| *it != self.timeline()) {
-            // Records of one timeline stand together.
+            // The records of one timeline are contiguous.
             begun += self.0[begun..].partition_point(|record| record.timeline == timeline);
             left.push(Switch { timeline, at: lsn_of(begun) });
         }
         left
     }
 
-    /// Appends what follows in a history that this one is a prefix of.
+    /// Appends the next records of a history of which this one is a prefix.
     pub fn receive(&mut self, records: Vec<Record>) {
         self.0.extend(records);
     }
 }
 
-/// The position behind so many records.
+/// Returns the LSN after `length` records.
 pub fn lsn_of(length: usize) -> Lsn {
     Lsn(0x100_0000 + length as u64 * RECORD_BYTES)
 }

@@ -1,8 +1,10 @@
-//! Stories that are worth telling again: each has met something that no simpler one did.
+//! A corpus of scenarios that are worth rerunning, because each covers something that no simpler
+//! scenario does.
 //!
-//! What a run meets is a step of a chart under the fault that came last and the settings in force. New
-//! stories are drawn from a seed, or made of those that are kept: told otherwise, with a fault of another one.
-//! The rare moments that one story has found are the beginning of the next.
+//! A coverage point is a chart transition combined with the most recent fault and the effective
+//! settings. New scenarios are either generated from a seed or derived from kept scenarios, by
+//! varying them and adding faults from another scenario. The rare states that one scenario reaches
+//! thus become starting points for the next.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -14,40 +16,43 @@ use crate::plan::scenario::Scenario;
 use crate::plan::{Plan, Wanted};
 use surus_pure::cluster::Millis;
 
-/// The beginning of the names of the files that are the corpus's own.
+/// The file name prefix of the files that the corpus manages.
 const KEPT: &str = "kept-";
-/// The longest time between the faults of another story and the one that they are put beside, in ms.
+/// The longest time in ms between an existing fault and the faults that are added next to it from
+/// another scenario.
 const NEAR_MS: Millis = 2_000;
-/// The shortest time from the last fault to the end of all, in ms.
+/// The shortest time in ms from the last fault until all faults end.
 const LASTS_MS: Millis = 1_000;
 
-/// The stories that are kept, and what each is kept for.
+/// The kept scenarios and the coverage points for which each is kept.
 #[derive(Default)]
 pub struct Corpus {
     stories: BTreeMap<usize, Plan>,
-    /// The simplest story that has met it, and the number of its faults.
+    /// For each coverage point, the simplest scenario that reaches it and that scenario's number of
+    /// faults.
     simplest: BTreeMap<Met, (usize, usize)>,
-    /// Stories that were kept so far.
+    /// The number of scenarios that have ever been kept.
     count: usize,
 }
 
 impl Corpus {
-    /// Stories that are kept.
+    /// Returns the number of kept scenarios.
     pub fn len(&self) -> usize {
         self.stories.len()
     }
 
-    /// True before the first story is kept.
+    /// Returns true if no scenario has been kept yet.
     pub fn is_empty(&self) -> bool {
         self.stories.is_empty()
     }
 
-    /// What all stories together have met.
+    /// Returns the number of coverage points that all scenarios together reach.
     pub fn met(&self) -> usize {
         self.simplest.len()
     }
 
-    /// Every other time a new story, else one that is made of those that are kept.
+    /// Returns a new scenario for even seeds, and a scenario derived from the kept ones for odd
+    /// seeds.
     pub fn next(&self, seed: u64, wanted: &Wanted) -> Plan {
         if self.is_empty() || seed.is_multiple_of(2) {
             return Plan::drawn_as(seed, wanted);
@@ -62,8 +67,8 @@ impl Corpus {
         plan
     }
 
-    /// Keeps a story that has met something new, or something known with fewer faults. Those that are no
-    /// longer the simplest for anything go.
+    /// Keeps a scenario that reaches a new coverage point, or a known one with fewer faults.
+    /// Scenarios that are no longer the simplest for any point are dropped.
     pub fn keep(&mut self, plan: &Plan, met: &BTreeSet<Met>) {
         let faults = plan.faults.len();
         let is_simpler =
@@ -79,10 +84,11 @@ impl Corpus {
         self.stories.retain(|story, _| needed.contains(story));
     }
 
-    /// Writes the stories that are kept, in place of those that were written before; other files stay.
+    /// Writes the kept scenarios, replacing the previously written ones. Other files are left
+    /// alone.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// Returns an error if the directory cannot be written.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
         std::fs::create_dir_all(folder)?;
         for file in std::fs::read_dir(folder)? {
@@ -98,19 +104,21 @@ impl Corpus {
     }
 }
 
-/// A story of the corpus as a scenario file.
+/// Formats a corpus scenario as a scenario file.
 pub fn text(plan: &Plan) -> String {
     let (title, source) = (format!("seed {}", plan.seed), String::from("surus sim --corpus"));
     Scenario { title, source, plan: plan.clone(), expects: Vec::new() }.text()
 }
 
-/// Faults are drawn for the cluster that they befall; what the two sites do excludes each other.
+/// Returns true if the faults of `other` can be added to `plan`. Faults are generated for a
+/// particular cluster configuration, and the site faults of standby clusters are mutually
+/// exclusive.
 fn can_be_mixed(plan: &Plan, other: &Plan) -> bool {
     let alike = (plan.witnesses, plan.synchronous) == (other.witnesses, other.synchronous);
     alike && !plan.standby && !other.standby && other.nodes <= plan.nodes
 }
 
-/// One or two faults of the other story happen beside one of this story's.
+/// Adds one or two faults of `other` shortly after one of the faults of `plan`.
 fn mix(plan: &mut Plan, other: &Plan, rng: &mut Rng) {
     if plan.faults.is_empty() || other.faults.is_empty() {
         return;

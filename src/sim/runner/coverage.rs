@@ -1,7 +1,8 @@
-//! Coverage: the steps of charts that simulated runs have walked, and those that are left.
+//! Computes which chart steps simulated runs have covered and which remain.
 //!
-//! A step leads from one state in which a flow can rest to another: the decisions between them (`always`) are
-//! walked through, and an edge of a surrounding state counts for every state within.
+//! A step leads from one stable state of a flow to another. Eventless transitions (`always`)
+//! between them are followed, and a transition of an enclosing state applies to every state within
+//! it.
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::Discriminant;
@@ -11,13 +12,14 @@ use surus_pure::chart::{Chart, Edge, Trigger};
 use surus_pure::config::Dynamic;
 use surus_pure::flow::BUILT_IN;
 
-/// A step: flow, from, to.
+/// A covered step as (flow, from, to).
 pub type StepWalked = (&'static str, String, String);
 
-/// A step under the circumstances in which it was walked, as one number.
+/// A coverage point: the hash of a step and the circumstances in which it was taken.
 pub type Met = u64;
 
-/// The step (flow, from, to) after a fault of this kind, under these settings.
+/// Returns the coverage point of the step (flow, from, to) after a fault of this kind, under these
+/// settings.
 pub fn met(
     step: (&str, &str, &str),
     after: Option<Discriminant<Fault>>,
@@ -29,27 +31,27 @@ pub fn met(
     hash.finish()
 }
 
-/// The counts of states and steps, and the missing ones by name.
+/// The coverage counts of states and steps, and the names of the uncovered ones.
 #[derive(Clone, Debug, Default)]
 pub struct Reach {
-    /// States in which a flow can rest, of all charts.
+    /// The number of stable states in all charts.
     pub states: usize,
-    /// Those that a run has entered.
+    /// The number of stable states that a run has entered.
     pub states_entered: usize,
-    /// Steps between them.
+    /// The number of steps between stable states.
     pub steps: usize,
-    /// Those that a run has walked.
+    /// The number of steps that a run has covered.
     pub steps_walked: usize,
-    /// `flow: state`, never entered.
+    /// The states that were never entered, as `flow: state`.
     pub states_missing: Vec<String>,
-    /// `flow: from → to (why)`, never walked.
+    /// The steps that were never covered, as `flow: from → to (trigger)`.
     pub steps_missing: Vec<String>,
 }
 
-/// Compares what was walked with all charts.
+/// Compares the covered steps with all charts.
 ///
 /// # Panics
-/// A built-in chart is not sound; the build has checked them.
+/// Panics if a built-in chart is invalid, which the build script rules out.
 pub fn reach(walked: &BTreeSet<StepWalked>) -> Reach {
     let mut all = Reach::default();
     for (id, json) in BUILT_IN {
@@ -67,7 +69,7 @@ fn places(chart: &Chart) -> Vec<usize> {
         .collect()
 }
 
-/// The states in which a flow can rest after entering this one.
+/// Returns the stable states that a flow can reach by entering `state`.
 fn ends(chart: &Chart, state: usize) -> Vec<usize> {
     let leaf = chart.leaf(state);
     let onward = chart.edges_of(leaf).filter(|edge| edge.trigger == Trigger::Always);
@@ -114,8 +116,8 @@ fn steps(id: &str, chart: &Chart, walked: &BTreeSet<StepWalked>, all: &mut Reach
     }
 }
 
-/// Those of a state and of the states around it, but for what it keeps to itself: an edge that is always taken,
-/// or a stay, lets no outer edge of the same trigger happen.
+/// Returns the transitions of a state and its enclosing states, except shadowed ones. A transition
+/// without a guard, with or without a target, shadows the outer transitions for the same trigger.
 fn edges_in_force(chart: &Chart, from: usize) -> Vec<&Edge> {
     let (mut found, mut kept) = (Vec::new(), BTreeSet::new());
     for edge in chart.ancestry(from).flat_map(|at| chart.edges_of(at)) {

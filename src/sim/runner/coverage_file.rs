@@ -1,4 +1,4 @@
-//! The steps that runs have walked, kept in a file, so that several commands add up.
+//! Stores the covered chart steps in a file, so that coverage accumulates across commands.
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
@@ -6,10 +6,10 @@ use std::path::Path;
 use super::coverage::StepWalked;
 use surus_pure::flow::BUILT_IN;
 
-/// Adds these steps to those of the file, which need not exist; all of them, which stand in the file now.
+/// Adds these steps to the file, which need not exist, and returns all steps that it now contains.
 ///
 /// # Errors
-/// The file cannot be read or written, or holds something else.
+/// Returns an error if the file cannot be read or written, or has other content.
 pub fn add(file: &Path, walked: &BTreeSet<StepWalked>) -> Result<BTreeSet<StepWalked>, Error> {
     let text = match std::fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),

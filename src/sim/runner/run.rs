@@ -1,4 +1,5 @@
-//! One seed from beginning to end: faults, healing, and the demand that all is well again.
+//! Runs one seed from start to finish: injects the faults, ends them, and requires the cluster to
+//! become healthy again.
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
@@ -10,41 +11,42 @@ use crate::plan::Plan;
 use surus_pure::cluster::Millis;
 use surus_pure::replay::history::History;
 
-/// The longest time from the end of the faults until all is well, in simulated ms.
+/// The maximum time from the end of the faults until the cluster is healthy, in simulated ms.
 ///
-/// A PostgreSQL that is told to stop may take 70 s, and a copy pauses for up to a minute after failures.
+/// Stopping PostgreSQL may take 70 s, and a replica build backs off for up to a minute after
+/// failures.
 pub const RECOVERY_MS_MAX: Millis = 150_000;
-/// The time for which all must have been well to count, in ms.
+/// The time in ms for which the cluster must stay healthy to be considered recovered.
 const WELL_MS: Millis = 1500;
-/// One run in so many goes on when all is well.
+/// One in this many runs continues after the cluster is healthy.
 const ONE_GOES_ON_OF: u64 = 8;
-/// For this long, in ms: a cluster that has settled is left with nothing to do.
+/// The time in ms for which such a run continues, to check that a settled cluster stays idle.
 const GOES_ON_MS: Millis = 45_000;
-/// Lines of the log that a failure shows.
+/// The number of log lines in a failure report.
 const LINES: usize = 60;
 
 /// The result of a run that kept every promise.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// The whole run as one number.
+    /// The hash of the entire run.
     pub fingerprint: u64,
-    /// Events that happened.
+    /// The number of events.
     pub events: u64,
-    /// Its length in simulated ms.
+    /// The duration in simulated ms.
     pub simulated_ms: Millis,
-    /// Transactions that clients began.
+    /// The number of transactions that clients started.
     pub writes: u64,
-    /// Commits that were acknowledged and are still there.
+    /// The number of acknowledged commits that still exist.
     pub promised: usize,
-    /// Acknowledged commits that asynchronous failovers have cost.
+    /// The number of acknowledged commits that were lost in asynchronous failovers.
     pub lost: u64,
-    /// Promotions and starts of primaries.
+    /// The number of promotions and primary starts.
     pub promotions: u64,
-    /// Simulated ms from the end of the faults until all was well.
+    /// The simulated ms from the end of the faults until the cluster was healthy.
     pub recovered_in_ms: Millis,
-    /// The steps of charts that flows have walked.
+    /// The chart transitions that flows have taken.
     pub edges: BTreeSet<StepWalked>,
-    /// The same with the faults and the settings under which they did.
+    /// The transitions taken, combined with the faults and settings that applied at the time.
     pub met: BTreeSet<Met>,
 }
 
@@ -53,15 +55,15 @@ pub struct Summary {
 pub struct Failure {
     /// The plan of the run.
     pub plan: Plan,
-    /// The promise, and how it was broken.
+    /// The broken promise and a description of the violation.
     pub violation: Violation,
     /// The simulated time, in ms.
     pub at: Millis,
     /// The last lines of the log.
     pub lines: Vec<String>,
-    /// The position of every part.
+    /// A description of the state of every component.
     pub standing: String,
-    /// The command that repeats it.
+    /// The command that reproduces the run.
     pub again: String,
 }
 
@@ -77,27 +79,28 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// A function that is given the world before each event, and the event's time; true when it waits for
-/// nothing more.
+/// A callback that receives the simulation and the event time before each event. It returns true
+/// once it has nothing left to wait for.
 pub type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Violation>;
 
-/// Runs a plan to its end.
+/// Runs a plan to completion.
 ///
 /// # Errors
-/// The promise that was broken, with the last events.
+/// Returns the broken promise together with the last events.
 pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
     ended(plan, verbose, None)
 }
 
-/// Runs a plan to its end, and as long as the watch waits for something.
+/// Runs a plan to completion, and continues for as long as `watch` is waiting for something.
 ///
 /// # Errors
-/// The promise that was broken or what the watch objects to, with the last events.
+/// Returns the broken promise or the error from `watch`, together with the last events.
 pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
     ended(plan, verbose, Some(watch))
 }
 
-/// Runs a plan to its end or to the promise that is broken: the file that `surus replay` reads.
+/// Runs a plan until it completes or breaks a promise, and returns the history file that `surus
+/// replay` reads.
 pub fn history(plan: Plan) -> Value {
     let mut world = World::new(plan.clone());
     world.keep_history();
@@ -139,7 +142,8 @@ fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box
     }
 }
 
-/// An assertion of the decision code failed: in production the process would abort.
+/// Converts a failed assertion in the decision code to a violation. In production the process would
+/// abort.
 fn assertion(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));

@@ -1,4 +1,4 @@
-//! Many seeds, on every core.
+//! Runs many seeds in parallel on all cores.
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -8,13 +8,13 @@ use super::run::{Failure, Summary};
 /// The outcome of one run.
 pub type Outcome<T = Summary, E = Box<Failure>> = Result<T, E>;
 
-/// Processors that can be used.
+/// Returns the number of available processors.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from)
 }
 
-/// Runs each seed and hands every outcome on, in the order in which they end. `receive` returns true to
-/// go on; runs that have begun are ended and handed on all the same.
+/// Runs each seed and passes the outcomes to `receive` in completion order. If `receive` returns
+/// false, no further run starts, but runs in progress still finish and are passed on.
 pub fn seeds<T: Send, E: Send>(
     seeds: Range<u64>,
     threads: usize,

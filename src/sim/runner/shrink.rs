@@ -1,7 +1,8 @@
-//! The shortest history that still breaks the same promise.
+//! Minimizes a failing plan while it still breaks the same promise.
 //!
-//! A plan is made simpler in one way at a time; whatever still breaks the promise is kept. It ends
-//! when no simpler plan does, or when its time is up: the result is short, not the shortest.
+//! The plan is simplified in one respect at a time, and each simplification that still breaks the
+//! promise is kept. The search ends when no simpler plan fails or the time is up, so the result is
+//! short but not necessarily the shortest.
 use std::time::{Duration, Instant};
 
 use super::run::{Failure, run};
@@ -9,7 +10,7 @@ use crate::fault::Fault;
 use crate::model::link::FAIR;
 use crate::plan::{OPERATION_MS_MAX, Plan};
 
-/// Shrinks for at most this long; answers with the simplest failure that was found.
+/// Minimizes a failure for at most `time` and returns the simplest failure found.
 pub fn shrink(failure: Box<Failure>, time: Duration) -> Box<Failure> {
     shrunk(failure, time, &|plan| run(plan, false).err())
 }
@@ -33,7 +34,8 @@ fn shrunk(
     }
 }
 
-/// Each is simpler than the plan in one way, the boldest first.
+/// Returns plans that are each simpler than `plan` in one respect, with the largest simplifications
+/// first.
 fn simpler_plans(plan: &Plan) -> Vec<Plan> {
     let mut plans = Vec::new();
     let count = plan.faults.len();
@@ -79,7 +81,7 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
     plans
 }
 
-/// Three nodes, where nothing befalls the others by their number.
+/// Reduces the plan to three nodes, unless a fault refers to one of the other nodes by number.
 fn fewer_nodes(plan: &mut Plan) {
     let others = |fault: &Fault| fault.numbers().iter().any(|node| *node >= 3);
     if plan.nodes > 3 && !plan.faults.iter().any(|(_, fault)| others(fault)) {
@@ -95,7 +97,7 @@ mod tests {
     use crate::check::Violation;
     use crate::fault::Target;
 
-    /// Breaks P1 where the leader is frozen, and another promise where PostgreSQL is killed.
+    /// Breaks P1 if the plan freezes the leader, and a different promise if it kills PostgreSQL.
     fn fails(plan: Plan) -> Option<Box<Failure>> {
         let has = |wanted: &str| plan.faults.iter().any(|(_, fault)| fault.kind() == wanted);
         let promise = if has("freeze") { "P1" } else { "P2" };

@@ -1,16 +1,16 @@
-//! What the operator asks about, in words: `kill n2`, `cut n1 n3`, `wait 10s`.
+//! Parses the actions of `surus what-if`, such as `kill n2`, `cut n1 n3` and `wait 10s`.
 use crate::fault::{Fault, Target};
 use surus_pure::cluster::Millis;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use super::start::Dumped;
 
-/// Far beyond the end of any question.
+/// A duration far longer than any run.
 const FOR_EVER: Millis = 1 << 40;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// These happen at once.
+    /// Faults that are injected simultaneously.
     Inject(Vec<Fault>),
     Wait(Millis),
 }
@@ -19,8 +19,10 @@ pub const GRAMMAR: &str = "write `kill NAME` (its machine), `kill daemon NAME`, 
      `kill postgres NAME`, `freeze NAME`, `cut NAME` (from all), `cut NAME NAME`, `mend NAME`, \
      `start NAME`, `stop NAME`, `stick disk NAME`, `switchover`, or `wait 10s`";
 
+/// Parses one action.
+///
 /// # Errors
-/// One sentence: what of it is not understood, and what can be written.
+/// Returns an error that names the invalid part and lists the valid forms.
 pub fn parse(text: &str, dumped: &Dumped) -> Result<Action, Problem> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let node = |name: &str| {

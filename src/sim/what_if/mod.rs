@@ -1,5 +1,5 @@
-//! `surus what-if`: who leads, what is lost and how long it takes, asked of a simulated cluster
-//! that stands where a dump says the real one stood.
+//! Implements `surus what-if`, which simulates failures on a cluster built from a dump. It reports
+//! which member becomes the leader, what is lost and how long recovery takes.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -22,16 +22,17 @@ mod start;
 /// `surus what-if …`
 #[derive(Args, Debug)]
 pub struct WhatIfArgs {
-    /// What `surus dump --json` printed
+    /// File that contains the output of `surus dump --json`
     #[arg(long, value_name = "FILE")]
     dump: PathBuf,
-    /// What happens, in order: "kill n2", "cut n1 n3", "wait 10s", "switchover", …
+    /// Actions to simulate, in order: "kill n2", "cut n1 n3", "wait 10s", "switchover", …
     #[arg(required_unless_present = "each")]
     actions: Vec<String>,
-    /// Play the loss of each member, each zone (by the tag) and each connection between two members, one at a time
+    /// Simulate the loss of each member, each zone (from the zone tag) and each connection between
+    /// two members, one at a time
     #[arg(long, conflicts_with = "actions")]
     each: bool,
-    /// How often it is played, each time with other randomness
+    /// Number of runs, each with different random numbers
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     runs: u64,
     /// Print every event of the first run
@@ -39,15 +40,17 @@ pub struct WhatIfArgs {
     verbose: bool,
 }
 
-/// Long enough for a simulated cluster to be seen to work.
+/// The time limit for a simulated cluster to reach a working state.
 const SETTLING_MS_MAX: Millis = 60_000;
-/// So long after the last action it ends, in ttls, and at least so many ms.
+/// How long a run continues after the last action, as a multiple of `ttl` and as a minimum in ms.
 const WATCHED_TTLS: Millis = 4;
 const WATCHED_MS_MIN: Millis = 30_000;
-/// Starts that come to nothing because randomness cost the old leader its lease.
+/// The maximum number of attempts to start a run. An attempt fails if the dumped leader randomly
+/// loses its lease.
 const STARTS_MAX: u64 = 50;
 
-/// The exit code: 0, 1 where a promise was broken, 2 where the question makes no sense.
+/// Runs the command. Returns exit code 0 on success, 1 if a promise was broken, and 2 for invalid
+/// input.
 pub fn main(args: &WhatIfArgs) -> i32 {
     match answered(args) {
         Ok(code) => code,
@@ -78,7 +81,8 @@ fn parsed(texts: &[String], dumped: &Dumped) -> Result<Vec<Action>, Problem> {
     texts.iter().map(|words| action::parse(words, dumped)).collect()
 }
 
-/// The answers of all runs; `None`: a promise was broken, which is printed.
+/// Returns the results of all runs. If a promise is broken, prints the violation and returns
+/// `None`.
 fn answers(
     dumped: &Dumped,
     actions: &[Action],
@@ -99,7 +103,8 @@ fn answers(
     Ok(Some(answers))
 }
 
-/// Which single failures the cluster bears is played, as counting votes does not tell it (CON-19).
+/// Simulates each single failure, because counting votes does not show which failures the cluster
+/// tolerates (CON-19).
 fn each_alone(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
     let mut unborne = Vec::new();
     for failure in single_failures(dumped) {
@@ -117,7 +122,7 @@ fn each_alone(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
     Ok(0)
 }
 
-/// The cluster as dumped, at work, with the same leader.
+/// Returns a running simulation of the dumped cluster with the same leader.
 fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
     for start in 0..STARTS_MAX {
         let mut world = dumped.world(1 + run * STARTS_MAX + start);
@@ -133,7 +138,8 @@ fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
                 break;
             }
         }
-        // Without a leader in the dump, or without a quorum: it stands as well as it can.
+        // If the dump has no leader or there is no quorum, the cluster cannot get any closer to a
+        // working state.
         if dumped.leader().is_none_or(|_| world.arbiter().is_none()) {
             return Ok(world);
         }
@@ -144,9 +150,9 @@ fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
 /// The result of one run.
 struct Answer {
     leader: Option<usize>,
-    /// The reason of the last decision, for a cluster without a leader.
+    /// The reason for the last decision, which is shown if the cluster has no leader.
     reason: String,
-    /// In all, from the first action on.
+    /// The total time in ms without a writable server since the first action.
     not_writable_ms: Millis,
     lost: u64,
     acknowledged: u64,
@@ -220,7 +226,7 @@ fn print(dumped: &Dumped, answers: &[Answer]) {
     }
 }
 
-/// The least and the most, or the one value that all have.
+/// Formats the range of the values, or the single value if all are equal.
 fn span(answers: &[&Answer], of: fn(&Answer) -> u64, say: &dyn Fn(u64) -> String) -> String {
     let values = || answers.iter().map(|answer| of(answer));
     let (low, high) = (values().min().unwrap_or(0), values().max().unwrap_or(0));
@@ -239,7 +245,8 @@ mod tests {
     use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
     use surus_pure::postgres::wal::lsn::Lsn;
 
-    /// Three members as a dump shows them; n1 leads, and n2 is far behind: among equals it would be next.
+    /// Returns a dump of three members. n1 is the leader. n2 lags far behind, but would be chosen
+    /// next among equal candidates.
     fn dump() -> Value {
         let mut cluster = ClusterState {
             applied: 90,
@@ -291,7 +298,7 @@ mod tests {
         assert_eq!(leader_after(&["kill n1", "kill n2", "wait 20s", "start n1"]), Some(0));
     }
 
-    /// Counting votes says that any member may fail.
+    /// By vote count alone, any member could fail.
     /// Spec: CON-19.
     #[test]
     fn each_failure_is_played_alone() {

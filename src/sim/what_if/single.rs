@@ -1,9 +1,10 @@
-//! Everything that may fail alone, in the words of [`action`](super::action).
+//! Lists all single failures in the syntax of [`action`](super::action).
 use std::collections::BTreeMap;
 
 use super::start::Dumped;
 
-/// Each member, each zone that has several of them but not all, and each connection between two.
+/// Returns the failure of each member, of each zone that has several but not all members, and of
+/// each connection between two members.
 pub fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     let names = dumped.names();
     let members = names.iter().map(|name| vec![format!("kill {name}")]);
@@ -15,7 +16,7 @@ pub fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     members.chain(zones).chain(links).collect()
 }
 
-/// The loss of all members of each zone, by their tag `zone`.
+/// Returns the actions that kill all members of each zone, by the `zone` tag.
 fn zones(dumped: &Dumped) -> BTreeMap<String, Vec<String>> {
     let mut zones: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for member in &dumped.members {

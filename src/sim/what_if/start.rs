@@ -1,8 +1,8 @@
-//! A simulated cluster that stands where a dump says a real one stood.
+//! Builds a simulated cluster in the state that a dump recorded for a real cluster.
 //!
-//! Members, votes, lease, dynamic configuration, synchronous set, tags, timelines and lag come from
-//! the dump; clocks, network and disks are those of a quiet simulated cluster. WAL is shortened:
-//! only its end, where members may differ, has a counterpart.
+//! The members, votes, lease, dynamic configuration, synchronous set, tags, timelines and lag come
+//! from the dump. Clocks, network and disks are those of a fault-free simulation. Only the end of
+//! the WAL, where members may differ, is modeled.
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -24,9 +24,9 @@ use surus_pure::consensus::lease::MARGIN_MS;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::problem::{Problem, problem};
 
-/// Records that all members have in common.
+/// The number of records that all members have in common.
 const COMMON_RECORDS: u64 = 200;
-/// The longest lag that makes a difference, in records.
+/// The largest lag that affects the result, in records.
 const LAG_RECORDS_MAX: u64 = 200_000;
 
 /// The parts of a dump that the simulator needs.
@@ -34,36 +34,37 @@ const LAG_RECORDS_MAX: u64 = 200_000;
 pub struct Dumped {
     /// The replicated state.
     pub cluster: ClusterState,
-    /// The identity of the Raft group.
+    /// The Raft cluster ID.
     pub cluster_id: String,
-    /// The Raft term, from 1.
+    /// The Raft term, at least 1.
     pub term: u64,
-    /// Members in the order of their simulated numbers.
+    /// The members, ordered by simulated node number.
     pub members: Vec<DumpedMember>,
-    /// Parts of the real cluster without a counterpart here; for people.
+    /// Notes for the user about aspects of the real cluster that are not simulated.
     pub left_out: Vec<String>,
 }
 
 /// One member as the dump shows it.
 #[derive(Clone, Debug)]
 pub struct DumpedMember {
-    /// Its identity in Raft.
+    /// The member's Raft ID.
     pub id: RaftId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// True for a voter of the Raft group.
+    /// Whether the member is a Raft voter.
     pub votes: bool,
-    /// Its facts; `None` when it was not heard of shortly before the dump.
+    /// The member's facts, or `None` if it did not report shortly before the dump.
     pub facts: Option<Facts>,
-    /// Records that it is behind the member that is ahead of all.
+    /// The number of records by which the member lags the most advanced member.
     pub lag_records: u64,
 }
 
 impl Dumped {
-    /// Reads `surus dump --json`.
+    /// Parses the output of `surus dump --json`.
     ///
     /// # Errors
-    /// One sentence: line and column where it is no JSON, or what is missing.
+    /// Returns an error with the line and column of invalid JSON, or with the name of a missing
+    /// part.
     pub fn parse(text: &str) -> Result<Dumped, Problem> {
         let dump: Value = serde_json::from_str(text).map_err(|error| {
             format!(
@@ -72,7 +73,7 @@ impl Dumped {
                 error.column()
             )
         })?;
-        // Of several dumps the first is the one that was asked; it has heard of the others.
+        // The first of several dumps is from the queried node, which has the other nodes' facts.
         let dump = dump["dumps"].get(0).unwrap_or(&dump);
         let missing = |what: &str| problem!("it is no dump of a node: {what}");
         let cluster = dump.get("cluster").ok_or_else(|| missing("`cluster` is not there"))?;
@@ -115,17 +116,17 @@ impl Dumped {
         })
     }
 
-    /// The simulated number of a member.
+    /// Returns the simulated node number of a member.
     pub fn number_of(&self, name: &str) -> Option<usize> {
         self.members.iter().position(|member| member.name == name)
     }
 
-    /// The members' names, by their simulated numbers.
+    /// Returns the member names, ordered by simulated node number.
     pub fn names(&self) -> Vec<String> {
         self.members.iter().map(|member| member.name.clone()).collect()
     }
 
-    /// The simulated number of the lease's holder.
+    /// Returns the simulated node number of the lease holder.
     pub fn leader(&self) -> Option<usize> {
         let lease = self.cluster.lease.as_ref()?;
         self.members.iter().position(|member| member.id == lease.holder)
@@ -135,7 +136,7 @@ impl Dumped {
         Dynamic::from_value(self.cluster.config.as_ref())
     }
 
-    /// The cluster as it stood, about to go on; a seed gives it its randomness.
+    /// Returns a simulation in the dumped state, with randomness from `seed`.
     pub fn world(&self, seed: u64) -> World {
         let mut plan = Plan::quiet(seed, self.members.len());
         let dynamic = self.dynamic();
@@ -157,7 +158,7 @@ impl Dumped {
         world
     }
 
-    /// The replicated state with simulated ids and addresses.
+    /// Returns the replicated state with simulated IDs and addresses.
     fn simulated_state(&self) -> ClusterState {
         let mut state = self.cluster.clone();
         state.applied = state.applied.max(1);
@@ -241,7 +242,7 @@ fn facts(dump: &Value) -> BTreeMap<RaftId, Facts> {
     heard.filter_map(read).collect()
 }
 
-/// The member's position, in bytes.
+/// Returns the member's WAL position in bytes.
 fn position(facts: &Facts) -> Option<u64> {
     let sql = facts.sql.as_ref()?;
     let at = if sql.in_recovery { sql.receive_lsn.max(sql.replay_lsn) } else { sql.flush_lsn };

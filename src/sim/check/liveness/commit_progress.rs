@@ -1,6 +1,7 @@
-//! I-QC: no commit waits for a standby that does not come. The cluster leads and streams meanwhile, and clients hang.
+//! Checks I-QC: no commit waits for a standby that will never confirm it. In that case the cluster
+//! has a leader and streams, but clients hang.
 //!
-//! In strict mode that is what the operator wants; but not where there are standbys, and all stream.
+//! In strict mode such waiting is intended, unless standbys exist and all of them stream.
 use super::recovery::streams;
 use crate::check::connected_peers;
 use crate::engine::world::World;
@@ -9,13 +10,13 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
 use surus_pure::postgres::guc::sync_standby_names;
 
-/// The longest wait in a settled cluster, in ms.
+/// The longest allowed wait in a settled cluster, in ms.
 const SETTLED_MS_MAX: Millis = 10_000;
-/// The same while something is wrong, in ms: the leader has to notice that a standby is gone, to write that into the
-/// log, and to name another one or none.
+/// The longest allowed wait during a disturbance, in ms. The leader has to notice that a standby is
+/// gone, record that in the Raft log, and choose another standby or none.
 const DISTURBED_MS_MAX: Millis = 60_000;
 
-/// The commit that waits first does so for too long.
+/// Reports a violation if the oldest waiting commit has waited too long.
 pub fn waits_in_vain(world: &mut World) -> Option<String> {
     let (now, first) = (world.ctx.now, first_waiting(world));
     let before = world.checks.first_waiting.filter(|(id, _)| Some(*id) == first);
@@ -26,15 +27,15 @@ pub fn waits_in_vain(world: &mut World) -> Option<String> {
     (now > since + at_most).then(|| format!("commit {id} waits for {} ms by now", now - since))
 }
 
-/// The commit that waits first at the leader, where that could let it go.
+/// Returns the oldest waiting commit on the leader, if the leader could release it.
 fn first_waiting(world: &World) -> Option<u64> {
     let host = &world.hosts[world.leader()?];
     let (index, id) = *host.postgres.server.as_ref()?.waiting.front()?;
     (can_help(world, host) && !is_on_its_way(world, host, index)).then_some(id)
 }
 
-/// All named standbys that lack this record receive WAL. A simulated stream brings a few records at a time, and needs
-/// minutes for what a long stall has held up.
+/// Returns true if all synchronous standbys that lack this record are receiving WAL. A simulated
+/// stream transfers a few records at a time and needs minutes to clear the backlog of a long stall.
 fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
     let setting = leader.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
     let Some((_, names)) = setting.and_then(sync_standby_names::read) else { return false };
@@ -46,8 +47,9 @@ fn is_on_its_way(world: &World, leader: &Host, index: usize) -> bool {
     lacking.peek().is_some() && lacking.all(|host| streams(host, world.ctx.now))
 }
 
-/// False in strict mode unless there are standbys, which stream, without a majority, and while the node has other work or
-/// its disk hangs: it can name no other standbys then, and gives way after two ttls at the earliest.
+/// Returns true if the leader could release a waiting commit. It cannot do so without a majority,
+/// or in strict mode unless streaming standbys exist. It also cannot choose other standbys while it
+/// is busy or its disk hangs, and it then steps down only after at least twice the `ttl`.
 fn can_help(world: &World, leader: &Host) -> bool {
     let (now, Some(daemon)) = (world.ctx.now, &leader.daemon) else { return false };
     let is_strict = daemon.core.dynamic().synchronous_mode_strict;
@@ -63,7 +65,7 @@ fn can_help(world: &World, leader: &Host) -> bool {
     group.is_some_and(|group| connected_peers::can_decide(&company, group.voters()))
 }
 
-/// False where all other nodes are witnesses: such a cluster is well without any.
+/// Returns false if all other nodes are witnesses. Such a cluster is healthy without standbys.
 fn has_standbys(world: &World) -> bool {
     world.hosts.iter().filter(|host| !host.member.witness).count() > 1
 }
@@ -89,7 +91,7 @@ mod tests {
         assert_eq!(waits_in_vain(&mut world), None, "the leader can write nothing down");
     }
 
-    /// No standby will ever come: the operator has asked for that.
+    /// No standby will ever connect, and the operator has chosen strict mode.
     #[test]
     fn in_strict_mode_one_server_among_witnesses_waits_rightly() {
         let (mut world, _) = quiet_strict_server();

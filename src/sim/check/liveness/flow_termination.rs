@@ -1,8 +1,8 @@
-//! P5: no flow is in a working state without a running operation; no wait without a way out.
+//! Checks P5: no flow is in a working state without a running operation, and every wait can end.
 use crate::check::Checks;
 use crate::model::host::Host;
 
-/// A flow has moved on an answer: the answer must be to its present visit, not to one that was over.
+/// Checks that a result that caused a transition belongs to the flow's current visit.
 pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, now): (u64, u64)) {
     if asked != now {
         let name = &host.name;
@@ -11,7 +11,8 @@ pub fn answer_is_current(checks: &mut Checks, host: &Host, flow: &str, (asked, n
     }
 }
 
-/// Every working state has its operation or its child, and no flow that has ended is kept.
+/// Checks that every working state has an operation or a child flow, and that no finished flow
+/// remains.
 pub fn something_works(hosts: &[Host]) -> Option<String> {
     let mut found = None;
     for host in hosts {

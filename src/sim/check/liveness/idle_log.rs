@@ -1,12 +1,13 @@
-//! HA-4: an idle cluster writes nothing. An entry that comes again and again costs a write on every member, and pushes
-//! what an operator looks for out of the lists.
+//! Checks HA-4: an idle cluster writes no Raft log entries. A recurring entry costs a write on
+//! every member and displaces useful items from the lists that operators read.
 use crate::engine::world::World;
 use surus_pure::cluster::Millis;
 
-/// Members tell their keys soon after this real time, in ms: all of them have run for ten minutes.
+/// The real time in ms shortly after which members publish their keys, because all of them have run
+/// for ten minutes.
 const KEYS_MS: Millis = 590_000;
 
-/// An entry has come since the last look, though the cluster had settled.
+/// Reports an entry that was written since the last check although the cluster had settled.
 pub fn written(world: &mut World) -> Option<String> {
     let (now, applied) = (world.ctx.now, world.checks.applied);
     let is_idle = world.checks.calm.is_settled(now) && now < KEYS_MS;

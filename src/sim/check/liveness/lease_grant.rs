@@ -1,6 +1,7 @@
-//! P7: a free lease is granted as soon as a member may have it. Until then no client can write.
+//! Checks P7: a free lease is granted as soon as a member is eligible. No client can write until
+//! then.
 //!
-//! Which member that is the arbiter itself is asked, with the facts of all that answer it.
+//! The arbiter's own logic selects the member, using the facts of all members that it can reach.
 use crate::check::connected_peers;
 use crate::driver::facts;
 use crate::engine::world::World;
@@ -9,11 +10,12 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::ClusterState;
 
-/// The longest time for which an arbiter may look for a leader that is there, in ms. Where a member does not answer, it
-/// asks several times, and waits longer each time.
+/// The longest time in ms that an arbiter may take to find an available leader. If a member does
+/// not respond, the arbiter retries several times with increasing delays.
 const LOOKS_MS_MAX: Millis = 30_000;
 
-/// The lease has been free for long, and a member could have had it all the time.
+/// Reports a violation if the lease has been free for too long while a member was eligible
+/// throughout.
 pub fn is_kept_back(world: &mut World) -> Option<String> {
     let (now, next) = (world.ctx.now, next_leader(world));
     let lasts = world.checks.lasted("free lease", next.is_some(), now);
@@ -21,7 +23,8 @@ pub fn is_kept_back(world: &mut World) -> Option<String> {
     Some(format!("{name} may lead, and is not granted the lease, which is free for {lasts} ms"))
 }
 
-/// The name of the member that would lead by what all that answer the arbiter would say now.
+/// Returns the name of the member that the arbiter would choose from the current facts of all
+/// reachable members.
 fn next_leader(world: &World) -> Option<String> {
     let state = world.checks.state.as_ref().filter(|state| is_judged(world, state))?;
     let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
@@ -39,13 +42,14 @@ fn next_leader(world: &World) -> Option<String> {
     core.cluster().name_of(id).map(str::to_owned)
 }
 
-/// The term in which this node arbitrates; `None`: it does not.
+/// Returns the term in which this node is the arbiter, or `None` if it is not the arbiter.
 fn term(host: &Host) -> Option<u64> {
     let group = host.daemon.as_ref()?.core.group()?;
     group.is_leader().then(|| group.term())
 }
 
-/// False where a lease waits for an order or for another site, or messages get lost.
+/// Returns false if the lease waits for an operator request or another site, or if the network
+/// drops messages.
 fn is_judged(world: &World, state: &ClusterState) -> bool {
     let is_free = state.lease.is_none() && state.system_identifier().is_some();
     let is_lossy = !world.ctx.healed && world.ctx.plan.link_profile.lost > 0;

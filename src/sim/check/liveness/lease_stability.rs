@@ -1,14 +1,16 @@
-//! P7: while nothing is wrong, no lease runs out. Its end stops a healthy server, and clients wait for the next leader.
+//! Checks P7: no lease expires while the cluster is undisturbed. An expiry stops a healthy server
+//! and makes clients wait for the next leader.
 use crate::check::steady_state::SETTLES_MS;
 use crate::engine::world::World;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::event::ConsensusEvent;
 
-/// With a slower write of the Raft log, in ms, a change of the arbiter alone may take longer than a short ttl.
+/// Maximum Raft log write time in ms for which the check applies. With slower writes, a change of
+/// arbiter alone may take longer than a short `ttl`.
 const FLUSH_MS_MAX: Millis = 50;
 
-/// A node has applied an entry, be it the first or not.
+/// Checks an entry that a node has applied, whether or not it is the first node to apply it.
 pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let ConsensusEvent::Applied { index, command } = event else { return };
     let Command::LeaseOver { epoch, .. } = &**command else { return };
@@ -16,7 +18,8 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let state = checks.state.as_ref().filter(|state| state.system_identifier().is_some());
     let Some(lease) = state.and_then(|state| state.lease.as_ref()) else { return };
     let is_news = *index > checks.applied && world.ctx.plan.flush_ms_max <= FLUSH_MS_MAX;
-    // A holder that was lost is respected for a ttl, and by the next arbiter for another one.
+    // The lease of a lost holder is honored for one `ttl`, and by the next arbiter for another
+    // `ttl`.
     if is_news && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
         let what = format!("the lease of epoch {epoch} ran out, and nothing was wrong");
         world.checks.broken("P7", what);

@@ -1,10 +1,11 @@
-//! P7: what is well stays so. In a settled cluster no server is stopped, and no session ended with it, without a cause.
+//! Checks P7: a healthy cluster stays healthy. In a settled cluster, no server is stopped without a
+//! cause, because a stop terminates its sessions.
 use crate::check::Checks;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Operation;
 
-/// An operation begins at this real time.
+/// Checks an operation that starts at the real time `now`.
 pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation, now: Millis) {
     let stops = matches!(operation, Operation::StopPostgres { .. }) && host.postgres.answers();
     if stops && checks.calm.is_settled(now) {

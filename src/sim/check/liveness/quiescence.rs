@@ -1,11 +1,12 @@
-//! P5: a flow that goes round for ever never ends, though each of its steps does. In a settled cluster the nodes lead
-//! or follow, and a guard stands beside the leader alone: one that is left over would stop the next server there.
+//! Checks P5 for livelock: a flow that loops forever never finishes, although each of its steps
+//! does. In a settled cluster every node is leading or following, and only the leader has a guard.
+//! A leftover guard would stop the next server on its host.
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::RaftId;
 use surus_pure::flow::node::State;
 
-/// The first node of a settled cluster that does not rest.
+/// Reports the first node of a settled cluster that is not idle.
 pub fn first_at_work(world: &World) -> Option<String> {
     let checks = &world.checks;
     let state = checks.state.as_ref().filter(|_| checks.calm.is_settled(world.ctx.now))?;

@@ -1,4 +1,5 @@
-//! P7: when faults stop, the cluster is writable and every replica streams, within bounded time.
+//! Checks P7: after faults stop, the cluster becomes writable and every replica streams within a
+//! bounded time.
 use std::fmt;
 
 use crate::check::Checks;
@@ -7,14 +8,15 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::machine::Flow;
 
-/// The longest silence of a stream that still counts as one, in ms.
+/// The longest time without a message, in ms, for which a standby is still considered to be
+/// streaming.
 const STREAMS_MS: Millis = 2000;
 
-/// The reason for which a cluster is not well.
+/// The reason why a cluster is not healthy.
 pub enum Missing<'a> {
-    /// A server that accepts writes.
+    /// No server accepts writes.
     Leader,
-    /// The stream to the first of these hosts from the second.
+    /// The first host does not stream from the second.
     Stream(&'a Host, &'a Host),
 }
 
@@ -29,7 +31,7 @@ impl fmt::Display for Missing<'_> {
     }
 }
 
-/// The first thing that is still missing; nothing when all is well.
+/// Returns the first reason why the cluster is not healthy, or `None` if it is healthy.
 pub fn missing(hosts: &[Host], now: Millis) -> Option<Missing<'_>> {
     let Some(leader) = hosts.iter().find(|host| host.postgres.takes_writes()) else {
         return Some(Missing::Leader);
@@ -44,13 +46,14 @@ pub fn missing(hosts: &[Host], now: Millis) -> Option<Missing<'_>> {
     None
 }
 
-/// True when the host's standby has received something from its upstream shortly before.
+/// Returns true if the host's standby has recently received a message from its upstream server.
 pub fn streams(host: &Host, now: Millis) -> bool {
     let server = host.postgres.server.as_ref().filter(|server| server.in_recovery);
     server.and_then(|server| server.streamed_at).is_some_and(|at| now < at + STREAMS_MS)
 }
 
-/// I-PR-2: a leader whose PostgreSQL starts too slowly gives way only when another member can lead.
+/// Checks I-PR-2: a leader whose PostgreSQL starts too slowly steps down only if another member can
+/// lead.
 pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let leads = core.filter(|core| core.live_lease(host.clock.at(now)).is_some());
@@ -61,15 +64,17 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     }
 }
 
-/// A daemon that ends in order is not started again by its service manager.
+/// Checks that a daemon exits cleanly only on request, because the service manager does not restart
+/// it after a clean exit.
 pub fn was_told_to_stop(checks: &mut Checks, host: &Host) {
     if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
         checks.broken("P7", format!("the daemon of {} ended, and was not told to", host.name));
     }
 }
 
-/// A build has chosen its server's upstream for itself. A node that remembers the one of before would see nothing to do
-/// where that server waits for WAL from elsewhere.
+/// Checks that a node forgets its previous upstream server after a build, which chooses an upstream
+/// itself. Otherwise the node would see nothing to do while its server waits for WAL from a
+/// different server.
 pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (State, State)) {
     let is_left =
         from == State::Building && matches!(to, State::Inspecting | State::WaitingToRetry);

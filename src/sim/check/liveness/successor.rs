@@ -1,7 +1,9 @@
-//! P7: a settled cluster bears the loss of its leader, whichever of the other members arbitrates then.
+//! Checks P7: a settled cluster survives the loss of its leader, whichever other member is then the
+//! arbiter.
 //!
-//! No status shows that. A replica may stream for months, and be refused when it is needed: because of a set that does
-//! not name it, of a copy that the log does not know, or of what a person did long ago.
+//! No status output shows this. A replica may stream for months and still be ineligible when it is
+//! needed, because the synchronous set omits it, the Raft log does not know its copy ID, or an
+//! operator changed something long ago.
 use crate::check::steady_state::is_next_second;
 use crate::driver::facts;
 use crate::engine::world::World;
@@ -10,10 +12,10 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::config::Dynamic;
 
-/// A limit of the lag below this, in bytes, keeps all replicas from leading at times.
+/// A lag limit below this many bytes sometimes makes all replicas ineligible.
 const LAG_BYTES_MIN: u64 = 1 << 20;
 
-/// The first member that would find no next leader if the present one were lost now.
+/// Reports the first member that would find no successor if the current leader were lost now.
 pub fn is_missing(world: &World) -> Option<String> {
     let now = world.ctx.now;
     let is_due = is_next_second(now) && world.checks.calm.is_settled(now);

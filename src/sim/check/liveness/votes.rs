@@ -1,9 +1,9 @@
-//! P7: a settled cluster has all the votes that it may have, and none of a member that is no more. Else that shows with
-//! the next failure only, when no majority is left.
+//! Checks P7: a settled cluster has as many voters as it may have, and every voter still exists.
+//! Otherwise the defect would show only at the next failure, when no majority is left.
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
 
-/// The first vote that is missing, or that is no member's.
+/// Reports the first missing voter, or a voter that no longer exists.
 pub fn wrong_vote(world: &World) -> Option<String> {
     let is_settled = world.checks.calm.is_settled(world.ctx.now);
     let core = newest(&world.hosts).filter(|_| is_settled)?;

@@ -1,5 +1,5 @@
-//! P2: in synchronous mode nothing acknowledged is ever lost; in asynchronous mode the loss is
-//! counted.
+//! Checks P2: in synchronous mode no acknowledged commit is ever lost, and in asynchronous mode the
+//! loss is counted.
 use crate::engine::world::World;
 use crate::model::client::Commit;
 use crate::model::host::Host;
@@ -8,8 +8,8 @@ use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::state::{Lease, Purpose};
 use surus_pure::consensus::Consensus;
 
-/// The log says that all but `quorum` of these standbys hold each acknowledged commit. Where another
-/// copy lies by now, it cannot be counted on.
+/// Checks the Raft log's claim that all but `quorum` of these standbys have each acknowledged
+/// commit. A standby whose data directory has since been replaced is not relied on.
 pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, quorum: usize) {
     let known = std::mem::replace(&mut world.checks.synchronous, names.clone());
     if known == names {
@@ -32,8 +32,9 @@ pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, 
     }
 }
 
-/// The log names these as synchronous: a new one among them may be chosen from now on, so it must hold
-/// everything that was acknowledged. Where another copy lies there by now, it cannot be chosen.
+/// Checks that each standby newly listed as synchronous in the Raft log has every acknowledged
+/// commit, because it may now be chosen as the leader. A standby whose data directory has since
+/// been replaced cannot be chosen.
 pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
     let known = std::mem::replace(&mut world.checks.synchronous, names.clone());
     for (name, copy) in names.iter().filter(|named| !known.contains(named)) {
@@ -54,10 +55,11 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
     }
 }
 
-/// The newest arbiter granted a lease: of the commits that clients were told of, up to where it had heard
-/// the last leader to be, no more may be missing there than the operator allows. Commits, not
-/// positions: those of two timelines cannot be compared. Where the winner has since been given another
-/// cluster's data, that is refused.
+/// Checks the lag of a member to which the newest arbiter granted the lease. Of the commits
+/// acknowledged up to the last leader position known to the arbiter, the member may lack no more
+/// than the operator allows. The check counts commits, because LSNs on different timelines are not
+/// comparable. A member that has since been given another cluster's data is skipped, because that
+/// data is rejected.
 pub fn lag(world: &World, lease: &Lease) -> Option<String> {
     let arbiters = world.hosts.iter().filter_map(|host| {
         let daemon = host.daemon.as_ref()?;
@@ -82,20 +84,21 @@ pub fn lag(world: &World, lease: &Lease) -> Option<String> {
     })
 }
 
-/// A leader that writes, as a node was told of it.
+/// A writable leader's report, as received by a node.
 pub struct LeaderHeard {
-    /// Its identity in Raft.
+    /// The leader's Raft ID.
     pub id: u64,
-    /// The number of the facts that say so.
+    /// The serial number of the facts that contained the report.
     pub serial: u64,
-    /// Its lease, and how far it is.
+    /// The leader's lease and WAL position.
     pub leader: LastLeader,
-    /// The last entry of the log that the node had applied by then.
+    /// The last Raft log entry that the node had applied at that time.
     pub applied: u64,
 }
 
-/// A node was told how far the leader is: it remembers that, as it may be the next arbiter, whether its own log says yet
-/// that this leader writes or not. Facts that were not taken, or that an entry applied since has made void, do not count.
+/// Checks that a node remembers the leader's reported position, because it may become the next
+/// arbiter. This applies even if its Raft log does not yet record that this leader accepts writes.
+/// Facts that were discarded, or made obsolete by a later entry, are ignored.
 pub fn forgotten(core: &Consensus, heard: &LeaderHeard) -> Option<String> {
     let (cluster, known, leader) = (core.cluster(), core.last_leader(), heard.leader);
     let is_taken = core.heard().get(&heard.id).is_some_and(|now| now.facts.serial == heard.serial);
@@ -105,7 +108,8 @@ pub fn forgotten(core: &Consensus, heard: &LeaderHeard) -> Option<String> {
     (counts && lacks).then(|| format!("{leader:?} was heard, and {known:?} is remembered"))
 }
 
-/// A node has acknowledged a protected commit: no other may lead already, without it.
+/// Checks that no other node is already the leader without a protected commit that this node has
+/// just acknowledged.
 pub fn acknowledged(world: &World, at: usize) -> Option<String> {
     let last = world.client.commits.last()?;
     let lacks = |host: &&Host| {
@@ -117,8 +121,8 @@ pub fn acknowledged(world: &World, at: usize) -> Option<String> {
     Some(format!("{old} acknowledged commit {} while {new} leads without it", last.id))
 }
 
-/// A PostgreSQL becomes writable now: everything that was acknowledged must be in its history. Where a person has
-/// promoted it past Surus, that is judged when Surus leads with it.
+/// Checks that a server that becomes writable has every acknowledged commit in its history. A
+/// server that was promoted manually is checked later, when Surus makes it the leader.
 pub fn promoted(world: &mut World, at: usize) {
     let host = &world.hosts[at];
     if host.postgres.is_made_by_hand() {
@@ -127,8 +131,8 @@ pub fn promoted(world: &mut World, at: usize) {
     let Some(wal) = host.postgres.cluster().map(|cluster| &cluster.wal) else { return };
     let commits = &mut world.client.commits;
     if world.ctx.now < host.guard.waking_until {
-        // It goes on where it was suspended, and its guard stops it. Its grant had given up what it
-        // lacked of earlier leaders.
+        // The server resumes after a suspension, and its guard will stop it. The commits of earlier
+        // leaders that it lacks were already given up at its grant.
         let epoch = host.guard.epoch().unwrap_or(0);
         commits.retain(|commit| commit.protected || commit.epoch >= epoch || commit.is_in(wal));
         return;
@@ -146,7 +150,8 @@ pub fn promoted(world: &mut World, at: usize) {
     }
 }
 
-/// A member is back and reports how many of its commits the leader lacks: no lost one that its WAL has may be left out.
+/// Checks the number of lost commits that a returning member reports. It must include every lost
+/// commit in the member's WAL that the leader lacks.
 pub fn counted(world: &World, (ours, leader): (&Wal, &Wal), reported: u64) -> Option<String> {
     let is_there = |commit: &&Commit| commit.is_in(ours) && !commit.is_in(leader);
     let lost = world.checks.lost_commits.iter().filter(is_there).count() as u64;
@@ -154,7 +159,7 @@ pub fn counted(world: &World, (ours, leader): (&Wal, &Wal), reported: u64) -> Op
         .then(|| format!("{lost} acknowledged commits are lost, and {reported} are reported"))
 }
 
-/// Takes out the commits that this history lacks.
+/// Removes and returns the commits that are not in `wal`.
 fn take_missing(commits: &mut Vec<Commit>, wal: &Wal) -> Vec<Commit> {
     let (kept, missing) = std::mem::take(commits).into_iter().partition(|c| c.is_in(wal));
     *commits = kept;

@@ -1,7 +1,8 @@
-//! I-FS: a member's promise to a leader without an arbiter outlives the member's daemon, and a power cut.
+//! Checks I-FS: a member's failsafe promise to a leader survives a daemon restart and a power loss.
 //!
-//! After a restart the record on the disk is all that is known of it. So that lies there before the answer leaves, and
-//! for as long as the leader may count on the answer.
+//! After a restart, the record on disk is the only trace of the promise. The record must therefore
+//! be durable before the response is sent, and must remain for as long as the leader may rely on
+//! it.
 use crate::check::Checks;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
@@ -9,7 +10,8 @@ use surus_pure::consensus::lease::Promise;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::PeerMessage;
 
-/// A message leaves at this time of the host's clock. One with a promise counts from now on.
+/// Checks a message that is sent at `local` on the host's clock. A promise takes effect when it is
+/// sent.
 pub fn message_leaves(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
     let PeerMessage::Promised { epoch, ttl_ms, .. } = *message else { return };
     let until = local + ttl_ms;
@@ -17,7 +19,8 @@ pub fn message_leaves(checks: &mut Checks, host: &Host, message: &PeerMessage, l
     record_lies_there(checks, host, &host.disk.founding_record, local);
 }
 
-/// This record lies on the host's disk from now on. A promise to a later leader stands for those before it.
+/// Checks that the record now on the host's disk covers its outstanding promise. A promise to a
+/// later leader supersedes earlier promises.
 pub fn record_lies_there(checks: &mut Checks, host: &Host, record: &FoundingRecord, local: Millis) {
     let Some((given, until)) = checks.promises.get(&host.raft_id).copied() else { return };
     let covers = |kept: &Promise| {

@@ -1,5 +1,5 @@
-//! P1 and P7 as load balancers see them: they write where `GET /primary` is answered with 200, and read where
-//! `GET /replica` is.
+//! Checks P1 and P7 from the perspective of load balancers. They send writes to nodes that respond
+//! to `GET /primary` with 200, and reads to nodes that respond to `GET /replica` with 200.
 use crate::check::steady_state::is_next_second;
 use crate::driver::rest::status;
 use crate::engine::world::World;
@@ -7,10 +7,10 @@ use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 
-/// The time for which a node may say what its last poll has found, in ms, unless polls are slow.
+/// The time in ms for which a node may report the result of its last poll, unless polls are slow.
 const OUTDATED_MS: Millis = 1_500;
 
-/// More nodes than one say that clients may write there.
+/// Reports a violation if more than one node advertises itself as the primary.
 pub fn two_primaries(world: &mut World) -> Option<String> {
     let now = world.ctx.now;
     let leads = |host: &&Host| leads_by_its_facts(world, host);
@@ -23,7 +23,8 @@ pub fn two_primaries(world: &mut World) -> Option<String> {
     (lasts > at_most).then(|| format!("{names:?} answer GET /primary with 200 at once"))
 }
 
-/// By its own log and its last poll; that is cheap to know.
+/// Returns true if the node is the primary according to its Raft log and last poll. This check is
+/// cheap.
 fn leads_by_its_facts(world: &World, host: &Host) -> bool {
     let answers = !host.frozen && !world.network.is_asleep(host.at);
     host.daemon.as_ref().filter(|_| answers).is_some_and(|daemon| {
@@ -33,7 +34,7 @@ fn leads_by_its_facts(world: &World, host: &Host) -> bool {
     })
 }
 
-/// A node of a settled cluster that sends clients away.
+/// Reports a node that fails its health check in a settled cluster.
 pub fn sends_clients_away(world: &World) -> Option<String> {
     let now = world.ctx.now;
     let is_due = is_next_second(now) && world.checks.calm.is_settled(now);
@@ -54,7 +55,7 @@ mod tests {
     use crate::driver::monitor::poll_at_once;
     use crate::testing::quiet_cluster;
 
-    /// The leader of another cluster stands in for the second one.
+    /// The leader of another cluster plays the second primary.
     #[test]
     fn two_nodes_that_pass_for_the_primary_are_told() {
         let (mut world, leader) = quiet_cluster();

@@ -1,14 +1,15 @@
-//! P4: a data directory is removed only when the leader has all of it, or the operator asked for it.
+//! Checks P4: a data directory is removed only if the leader has all of its data or the operator
+//! requested the removal.
 use crate::engine::world::World;
 use surus_pure::operation::{REINITIALIZE, WipePermission};
 
-/// The data directory of this node is about to be emptied: another copy has all of it, or the operator
-/// has asked for that by name.
+/// Checks a data directory that is about to be emptied. Another copy must have all of its data, or
+/// the operator must have requested the removal for this node.
 pub fn removal(world: &World, at: usize, permission: &WipePermission) -> Option<String> {
     let name = &world.hosts[at].name;
     let ours = world.hosts[at].postgres.cluster()?;
     if let WipePermission::Operator { what } = permission {
-        // No key of the file permits removal here.
+        // The simulated configuration has no key that permits removal.
         let asked = what == REINITIALIZE && world.checks.reinitialized.contains(&at);
         return (!asked).then(|| {
             format!("{name} removes its data because of `{what}`, which nobody asked for")

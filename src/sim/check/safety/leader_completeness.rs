@@ -1,8 +1,9 @@
-//! I-QC-2, a sharper form of P2: a leader that is chosen now has every commit that may not be lost, whichever members
-//! answer.
+//! Checks I-QC-2, a stronger form of P2: a leader chosen now would have every protected commit,
+//! regardless of which members respond.
 //!
-//! A run shows the answers of one moment only. So every set of members is asked about when a lease has ended, and while
-//! one is in force as soon as fewer standbys have a commit than the log says.
+//! A run exercises only one set of responding members at a time. This check therefore tries every
+//! subset of members when a lease ends, and during a lease as soon as fewer standbys have a commit
+//! than the Raft log claims.
 use crate::driver::facts;
 use crate::engine::world::{World, newest};
 use crate::model::client::Commit;
@@ -11,26 +12,27 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::{ClusterState, Sync};
 
-/// Members of a cluster at most in which every set of them is asked about.
+/// The largest cluster for which every subset of members is tried.
 const MEMBERS_MAX: usize = 9;
 
-/// A member whose daemon can answer the arbiter.
+/// A member whose daemon can respond to the arbiter.
 struct Member<'a> {
     id: RaftId,
-    /// Its answer.
+    /// The facts that the member would report.
     facts: Facts,
-    /// A commit that may not be lost, and that it lacks.
+    /// A protected commit that the member lacks.
     lacks: Option<&'a Commit>,
 }
 
-/// The log has ended a lease: the next leader may be chosen from now on.
+/// Runs the check when the Raft log has ended a lease, because the next leader may be chosen from
+/// then on.
 pub fn lease_ended(world: &World) -> Option<String> {
     let cluster = newest(&world.hosts)?.cluster();
     if cluster.lease.is_none() { lacks_a_commit(world) } else { None }
 }
 
-/// A leader that waits for standbys has just acknowledged a protected commit. Only where too few of them have it can
-/// one be chosen without it.
+/// Runs the check when a synchronous leader has acknowledged a protected commit. A leader without
+/// the commit can be chosen only if too few standbys have it.
 pub fn acknowledged(world: &World, at: usize) -> Option<String> {
     let last = world.client.commits.last().filter(|commit| commit.node == at)?;
     let state = world.checks.state.as_ref()?;
@@ -43,7 +45,8 @@ pub fn acknowledged(world: &World, at: usize) -> Option<String> {
     lacks_a_commit(world)
 }
 
-/// False for a standby that lacks the commit. Another copy under its name is not counted on.
+/// Returns false if the standby lacks the commit. A different copy under the same name is ignored,
+/// because the cluster does not rely on it.
 fn may_have(world: &World, sync: &Sync, name: &str, commit: &Commit) -> bool {
     let host = world.hosts.iter().find(|host| host.name == name);
     let copy = host.and_then(|host| host.postgres.cluster());
@@ -52,7 +55,8 @@ fn may_have(world: &World, sync: &Sync, name: &str, commit: &Commit) -> bool {
     copy.is_none_or(|copy| commit.is_in(&copy.wal))
 }
 
-/// The first member that would be chosen by the answers of some, and lacks a protected commit.
+/// Reports the first member that lacks a protected commit and would be chosen for some subset of
+/// responding members.
 fn lacks_a_commit(world: &World) -> Option<String> {
     let core =
         newest(&world.hosts).filter(|core| core.cluster().applied >= world.checks.applied)?;
@@ -64,7 +68,7 @@ fn lacks_a_commit(world: &World) -> Option<String> {
         return None;
     }
     let place = |id: RaftId| members.iter().position(|member| member.id == id);
-    // Each bit of the number is the answer of one member.
+    // Each bit indicates whether one member responds.
     (1..1_u32 << members.len()).find_map(|answers| {
         let has_answered = |at: &usize| answers >> at & 1 == 1;
         let fresh = |id: RaftId| Some(&members[place(id).filter(has_answered)?].facts);
@@ -76,8 +80,9 @@ fn lacks_a_commit(world: &World) -> Option<String> {
     })
 }
 
-/// False where other rules hold: an order or a lost disk may cost commits, those of another site are its own, and in a
-/// pause, in failsafe mode and on a host that has just woken a server may write beside the leader.
+/// Returns false if the check does not apply. An operator's failover or a lost disk may lose
+/// commits, and a standby cluster's commits belong to the other site. During a pause, in failsafe
+/// mode and on a host that has just resumed, a server may write concurrently with the leader.
 fn is_judged(world: &World, cluster: &ClusterState) -> bool {
     let writes_beside =
         |host: &Host| host.postgres.is_made_by_hand() || world.ctx.now < host.guard.waking_until;

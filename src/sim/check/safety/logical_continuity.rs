@@ -1,12 +1,13 @@
-//! I-SL, of logical slots: a consumer gets every change or has to begin anew, and that only where another member led
-//! meanwhile; and no copy of its slot holds WAL for ever.
+//! Checks I-SL for logical slots. A consumer either receives every change or has to resynchronize,
+//! and the latter happens only if another member was the leader in the meantime. No copy of its
+//! slot retains WAL forever.
 use crate::model::consumer::Consumer;
 use crate::model::host::Host;
 use crate::postgres::slots::LogicalSlot;
 use crate::postgres::wal::{Wal, lsn_of};
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// A change that the consumer would never get by this slot.
+/// Reports a change that the consumer would never receive through this slot.
 pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -> Option<String> {
     let is_missing = |at: &usize| wal.id(*at).is_some_and(|id| !consumer.has(id));
     let at = (0..slot.confirmed).find(is_missing)?;
@@ -14,14 +15,16 @@ pub fn skipped(consumer: &Consumer, name: &str, slot: &LogicalSlot, wal: &Wal) -
     Some(format!("the slot {name} begins behind record {confirmed}, and its consumer lacks {at}"))
 }
 
-/// The slot is gone from the leader of this epoch, though no other member had a lease since its consumer read here.
+/// Reports a slot that is missing on the leader of this epoch, although no other member has held
+/// the lease since the consumer last read from this host.
 pub fn given_up(consumer: &Consumer, name: &str, (host, epoch): (&Host, u64)) -> Option<String> {
     let (from, then) = consumer.served_by?;
     (from == host.at && epoch <= then + 1)
         .then(|| format!("{} leads again, and has given its slot {name} up", host.name))
 }
 
-/// A copy that a round has left behind the leader's slot, though its replica has the WAL up to there.
+/// Reports a slot copy that a maintenance round left behind the leader's slot, although the replica
+/// has replayed the WAL up to that position.
 pub fn stands_still(host: &Host, replayed: Lsn) -> Option<String> {
     let core = &host.daemon.as_ref()?.core;
     let leader = core.cluster().lease.as_ref()?.holder;

@@ -1,8 +1,8 @@
-//! I-PA: in a pause every server is left as it is, unless something is ordered; one that a person has promoted is left
-//! alone while that lasts, and no longer.
+//! Checks I-PA: during a pause, no server is changed unless the operator requests it. A manually
+//! promoted server is left running until the pause ends, and no longer.
 //!
-//! It is no second writer in the sense of P1, as the operator has made it a primary: no promise covers
-//! its commits.
+//! Such a server is not a second writer in the sense of P1, because the operator promoted it. No
+//! promise covers its commits.
 use crate::check::Checks;
 use crate::model::host::Host;
 use surus_pure::cluster::state::ClusterState;
@@ -11,35 +11,35 @@ use surus_pure::flow::node::State;
 use surus_pure::node::situation::{LeaseStatus, Situation};
 use surus_pure::operation::Operation;
 
-/// The states of a node in which an order is carried out that ends its server.
+/// The node states that carry out an operator request that stops the server.
 const ORDERED: [State; 3] = [State::Restarting, State::Rebuilding, State::Building];
 
-/// The states in which nothing is under way on a node.
+/// The states in which a node is idle.
 const RESTS: [State; 4] =
     [State::Deciding, State::Following, State::DivergenceUnknown, State::Leading];
 
-/// True where this pause (its entry, and the last grant) is over by these entries, or another member was ordered to lead
-/// since.
+/// Returns true if, in this cluster state, the pause has ended or another member has since been
+/// made the leader. The pause is identified by its log index and the last grant.
 fn is_past(cluster: &ClusterState, (pause, epoch): (u64, u64)) -> bool {
     let is_over = cluster.last_pause > pause || cluster.last_pause == pause && !cluster.is_paused();
     is_over || cluster.epoch > epoch
 }
 
-/// The same by the newest entry that any node has applied: a daemon that has just come back goes on with what it had
-/// begun before it knows again why.
+/// Like [`is_past`], but uses the newest entry that any node has applied. A restarted daemon
+/// resumes its earlier work before it has relearned the reason.
 fn is_past_in_the_log(checks: &Checks, pause: (u64, u64)) -> bool {
     checks.state.as_ref().is_some_and(|cluster| is_past(cluster, pause))
 }
 
-/// An operation begins: in its pause such a server is stopped by order only. A daemon that has just come back knows of
-/// the pause, too.
+/// Checks an operation that is starting. During its pause, a manually promoted server may be
+/// stopped only on request. This also applies to a daemon that has just restarted.
 pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation) {
     nothing_is_ordered(checks, host, operation);
     let made = host.postgres.server.as_ref().and_then(|server| server.by_hand);
     let (Some(made), Some(daemon)) = (made, &host.daemon) else { return };
     let pause = (made.pause, made.epoch);
     let is_over = is_past(daemon.core.cluster(), pause) || is_past_in_the_log(checks, pause);
-    // A node that has lost its state directory does not know of the pause.
+    // A node that has lost its state directory does not know about the pause.
     let is_known = made.node == host.raft_id;
     let is_ordered = host.state().is_some_and(|state| ORDERED.contains(&state));
     let stops = matches!(operation, Operation::StopPostgres { .. });
@@ -50,9 +50,9 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation)
     }
 }
 
-/// The pause that this node knows to be in force, and the last grant: another leader since then was ordered. `None`
-/// while a guard has a deadline still, be it for a lease that was over before the pause began, and where another site is
-/// followed.
+/// Returns the pause that this node knows to be in effect, and the last grant; any later leader was
+/// requested by the operator. Returns `None` in a standby cluster, and while a guard still has a
+/// deadline, even for a lease that expired before the pause.
 fn paused(host: &Host) -> Option<(u64, u64)> {
     let core = &host.daemon.as_ref()?.core;
     let cluster = core.cluster();
@@ -65,9 +65,9 @@ fn paused(host: &Host) -> Option<(u64, u64)> {
     counts.then_some((cluster.last_pause, cluster.epoch))
 }
 
-/// A node that has come to rest in a pause neither starts its server in it, nor stops, promotes or replaces it. What an
-/// order has begun since goes on to its end, and so does what a leader does whose lease ran out before its guard stood
-/// down.
+/// Checks that a node that became idle during a pause does not start, stop, promote or replace its
+/// server. Work that an operator request has started since then may finish. So may the work of a
+/// leader whose lease expired before its guard was suspended.
 fn nothing_is_ordered(checks: &mut Checks, host: &Host, operation: &Operation) {
     let Some(rested_in) = checks.rested.get(&host.raft_id).copied() else { return };
     let carries_out = |state: State| ORDERED.contains(&state) || state == State::SwitchingOver;
@@ -90,8 +90,9 @@ fn nothing_is_ordered(checks: &mut Checks, host: &Host, operation: &Operation) {
     }
 }
 
-/// The guard gets another deadline. One that has none, because of a pause, gets none before that is over: it would end
-/// PostgreSQL if the daemon were stopped then.
+/// Checks a change of the guard's deadline. A guard that has no deadline because of a pause must
+/// not get one before the pause ends. Otherwise it would stop PostgreSQL if the daemon were
+/// stopped.
 pub fn deadline_moves(
     checks: &mut Checks,
     host: &Host,
@@ -108,8 +109,8 @@ pub fn deadline_moves(
     }
 }
 
-/// Notes that a node rests in a pause. Of the holder of the lease only one that leads already: else its promotion may
-/// have been ordered before.
+/// Records that a node is idle during a pause. The lease holder is recorded only if it is already
+/// leading, because its promotion may have been requested earlier.
 fn note_rest(checks: &mut Checks, host: &Host) {
     let Some(daemon) = &host.daemon else { return };
     let cluster = daemon.core.cluster();
@@ -121,8 +122,9 @@ fn note_rest(checks: &mut Checks, host: &Host) {
     }
 }
 
-/// This node holds the lease, and a server accepts writes there under its guard: the node leads on with it, also where
-/// a person has started it in the pause. Else orders for the leader would wait.
+/// Checks that the lease holder continues to lead with a writable server that runs under its guard,
+/// even if the server was started manually during the pause. Otherwise requests for the leader
+/// would wait.
 fn leads_on(checks: &mut Checks, host: &Host, s: &Situation) {
     let LeaseStatus::Mine { epoch, creates: false } = s.lease else { return };
     let writes = s.local.postmaster_alive && s.local.in_recovery == Some(false);
@@ -133,8 +135,8 @@ fn leads_on(checks: &mut Checks, host: &Host, s: &Situation) {
     }
 }
 
-/// This situation has moved no flow: where the pause is known to be over, such a server is being
-/// stopped.
+/// Checks a situation that caused no transition. Once the node knows that the pause has ended, it
+/// must be stopping any manually promoted server.
 pub fn rests(checks: &mut Checks, host: &Host, s: &Situation) {
     leads_on(checks, host, s);
     if s.policy.paused && s.cluster.system_identifier.is_some() {

@@ -1,6 +1,8 @@
-//! I-PA: a primary that a person has made in a pause is named by every node that can hear of it, within two beats.
+//! Checks I-PA: a primary that was promoted manually during a pause is reported within two
+//! heartbeats by every node that receives its facts.
 //!
-//! What is named is what `ctl list`, `GET /cluster`, metrics and the log show: they ask the same function.
+//! The check calls the same function as `ctl list`, `GET /cluster`, the metrics and the log
+//! messages.
 use std::collections::BTreeSet;
 
 use crate::engine::world::World;
@@ -8,12 +10,13 @@ use crate::model::host::Host;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::patroni::admin::pause::beside_the_leader;
 
-/// Two beats, with the way of a message, in ms.
+/// Two heartbeat intervals plus message latency, in ms.
 const NAMED_MS: Millis = 2_500;
-/// Polls that may pass until one shows the primary, and until the next does if that was overtaken.
+/// The number of polls allowed until one shows the primary, and until the next does if that result
+/// was superseded.
 const POLLS: Millis = 4;
 
-/// The first such primary that a node has not named in time.
+/// Reports the first manually promoted primary that a node has not reported in time.
 pub fn is_named(world: &mut World) -> Option<String> {
     let now = world.ctx.now;
     let unnamed = unnamed(world);
@@ -25,7 +28,7 @@ pub fn is_named(world: &mut World) -> Option<String> {
     Some(format!("{by} does not name {made}, which a person has made a second primary"))
 }
 
-/// The primaries that a person has made, each with a node that could name it and does not.
+/// Returns each manually promoted primary paired with each node that could report it but does not.
 fn unnamed(world: &World) -> BTreeSet<(usize, usize)> {
     let is_made = |host: &&Host| host.postgres.is_made_by_hand() && host.postgres.takes_writes();
     let made = world.hosts.iter().filter(is_made);
@@ -34,8 +37,8 @@ fn unnamed(world: &World) -> BTreeSet<(usize, usize)> {
     missing.map(|(made, by)| (made.at, by.at)).collect()
 }
 
-/// True where facts get from the one to the other, and the other knows of the pause and that no order has made the one
-/// the leader.
+/// Returns true if the observer receives the promoted host's facts, knows about the pause, and does
+/// not regard that host as the leader.
 fn hears_of(world: &World, made: &Host, by: &Host) -> bool {
     let runs =
         |host: &Host| host.daemon.is_some() && !host.frozen && !world.network.is_asleep(host.at);

@@ -1,12 +1,12 @@
-//! P3: a scope is founded once and initialised at most once.
+//! Checks P3: a scope forms one Raft cluster and is initialized at most once.
 use crate::check::Checks;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 
-/// A node writes a new founding record. A vote is given once: it moves only from oneself to a lower
-/// address, or away from a founder that stands behind another one, so that it can never found. And a
-/// scope has one cluster.
+/// Checks a new cluster formation record. A node may move its vote only from itself to a lower
+/// address, or away from a founder that now supports another node and can therefore never form the
+/// cluster. A scope also has only one Raft cluster.
 pub fn founding_record(world: &mut World, at: usize, record: &FoundingRecord) {
     if let Some(what) = moved_vote(&world.hosts, at, record) {
         world.checks.broken("P3", what);
@@ -28,7 +28,7 @@ fn moved_vote(hosts: &[Host], at: usize, record: &FoundingRecord) -> Option<Stri
     stands_for_itself.then(|| format!("n{at} promised to let {before} found, and now {now}"))
 }
 
-/// Every copy in a standby cluster is one of the other site's.
+/// Checks that every data directory in a standby cluster is a copy of the other site.
 pub fn copies_of_remote(world: &World) -> Option<String> {
     if !world.ctx.plan.standby {
         return None;
@@ -41,7 +41,8 @@ pub fn copies_of_remote(world: &World) -> Option<String> {
     Some(format!("{} copied a stranger", host.name))
 }
 
-/// A node is about to publish the cluster that it made: every step of its creation is done.
+/// Checks that every bootstrap step is complete before a node publishes the cluster that it
+/// created.
 pub fn published(checks: &mut Checks, host: &Host) {
     let cluster = host.postgres.cluster();
     let whole = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
@@ -51,7 +52,7 @@ pub fn published(checks: &mut Checks, host: &Host) {
     }
 }
 
-/// The log says which cluster this is: it says so once.
+/// Checks that the system identifier in the Raft log never changes once it is set.
 pub fn identity(checks: &mut Checks, identity: Option<&str>) {
     let identity: Option<u64> = identity.and_then(|text| text.parse().ok());
     match (checks.identity, identity) {

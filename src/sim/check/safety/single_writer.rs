@@ -1,18 +1,19 @@
-//! P1: at every instant of real time at most one PostgreSQL can commit.
+//! Checks P1: at every instant of real time, at most one PostgreSQL can commit.
 //!
-//! Sharper forms make randomness unnecessary: an arbiter that would respect a lease for less long than
-//! its holder's guard lets PostgreSQL live is a second writer that only waits for a partition; so is a writable
-//! PostgreSQL without an armed guard; and a grant while an older guard may still let
-//! its PostgreSQL live is one that was merely not fast enough.
+//! Stronger checks find violations without relying on unlucky timing. An arbiter that honors a
+//! lease for less time than the holder's guard lets PostgreSQL run would allow a second writer
+//! after a partition. The same is true of a writable PostgreSQL without an armed guard. A grant
+//! made while an older guard may still let its PostgreSQL run avoids a second writer only by
+//! chance.
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::event::ConsensusEvent;
 
-/// The error of clocks that show whole milliseconds, in ms.
+/// The rounding error of clocks with millisecond resolution, in ms.
 const ROUNDING_MS: u64 = 2;
 
-/// At most one PostgreSQL can commit, and its guard is armed.
+/// Checks that at most one PostgreSQL can commit and that its guard is armed.
 pub fn one_commits(world: &World) -> Option<String> {
     let mut writers = world.hosts.iter().filter(|host| world.may_commit(host));
     let one = writers.next()?;
@@ -23,7 +24,8 @@ pub fn one_commits(world: &World) -> Option<String> {
     unguarded.then(|| format!("{} can commit and no guard is armed", one.name))
 }
 
-/// No PostgreSQL here can commit while the other site accepts writes, as far as it can be asked.
+/// Checks that no local PostgreSQL can commit while the other site accepts writes, provided that
+/// the other site can be queried.
 pub fn one_site_commits(world: &World) -> Option<String> {
     let remote = &world.remote;
     let writes = remote.is_itself() && remote.writable && !remote.by_mistake;
@@ -34,8 +36,9 @@ pub fn one_site_commits(world: &World) -> Option<String> {
     Some(format!("{} can commit while the remote accepts writes", writer.name))
 }
 
-/// The arbiter of the newest term respects the lease at least as long as the guard may take. In a pause no lease ends by
-/// time, also where the arbiter's own disk has not told it yet: what it proposes before is void.
+/// Checks that the arbiter of the newest term honors the lease for at least as long as the guard
+/// may allow writes. During a pause no lease expires, even if the arbiter has not yet persisted the
+/// pause, because its earlier proposals have no effect.
 pub fn lease_outlives_guard(world: &World) -> Option<String> {
     let daemons = world.hosts.iter().filter_map(|host| Some((host, host.daemon.as_ref()?)));
     let arbiters = daemons.filter_map(|(host, daemon)| {
@@ -46,7 +49,7 @@ pub fn lease_outlives_guard(world: &World) -> Option<String> {
     let (term, arbiter, (epoch, until)) = latest?;
     let voted = |host: &Host| host.disk.log.hard_state.as_ref().map(|state| state.term);
     if world.hosts.iter().any(|host| voted(host) > Some(term)) {
-        return None; // it was deposed and can commit nothing any more
+        return None; // a deposed arbiter cannot commit
     }
     let until = arbiter.clock.when(until);
     world.hosts.iter().find_map(|host| {
@@ -63,7 +66,7 @@ pub fn lease_outlives_guard(world: &World) -> Option<String> {
     })
 }
 
-/// A node has applied an entry: a lease that it ends may not be counted on any more.
+/// Checks that no node still relies on a lease that an applied entry ends.
 pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let ConsensusEvent::Applied { command, .. } = event else { return };
     let goes_on = newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some());
@@ -77,14 +80,14 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
     }
 }
 
-/// The holder itself reports that it could not create the cluster, and nothing runs there: the time that its
-/// guard might still have allowed, had it been slower, is over.
+/// Clears the guard's write allowance when the holder reports a failed bootstrap and its PostgreSQL
+/// is not running. The extra time that a slower guard might have allowed no longer applies.
 fn forget_creators_right(world: &mut World, name: &str) {
     let stopped = world.hosts.iter_mut().filter(|host| !host.postgres.runs());
     stopped.filter(|host| host.name == name).for_each(|host| host.guard.right_until = None);
 }
 
-/// The log has ended a lease that was not given back: its holder may not count on it any more.
+/// Checks that the holder no longer relies on a lease that the Raft log has declared expired.
 fn lease_over(world: &World, epoch: u64) -> Option<String> {
     let now = world.ctx.now;
     world.hosts.iter().find_map(|host| {
@@ -98,8 +101,8 @@ fn lease_over(world: &World, epoch: u64) -> Option<String> {
     })
 }
 
-/// The log has ended the lease of this epoch, in whatever way: run out, given back, failed to
-/// create. Its holder's PostgreSQL must not be able to write any more.
+/// Checks that the holder's PostgreSQL can no longer write once the Raft log has ended the lease of
+/// this epoch, whether by expiry, release or a failed bootstrap.
 pub fn lease_ended(world: &World, epoch: u64) -> Option<String> {
     let now = world.ctx.now;
     world.hosts.iter().find_map(|host| {
@@ -112,7 +115,7 @@ pub fn lease_ended(world: &World, epoch: u64) -> Option<String> {
     })
 }
 
-/// A lease was granted just now: no other node may still be allowed to write.
+/// Checks that no other node is still allowed to write when a lease is granted.
 pub fn granted(world: &World, holder: u64, epoch: u64) -> Option<String> {
     let now = world.ctx.now;
     world.hosts.iter().find_map(|host| {

@@ -1,9 +1,10 @@
-//! I-SL: WAL that a slot holds for its client is there at the next leader, too, and none is held
-//! without a client.
+//! Checks I-SL: the WAL that a slot retains for its client is also available on the next leader,
+//! and no WAL is retained without a client.
 //!
-//! A slot that is not in use is moved by the housekeeping alone, so each of its rounds is judged,
-//! on every node that may lead: no story has to lose its leader at the right moment. The needs
-//! of a client follow from its own history, not from what other nodes have heard of it.
+//! Only slot maintenance advances an inactive slot, so every maintenance round is checked on every
+//! potential leader. No scenario therefore has to lose its leader at exactly the right moment. A
+//! client's needs are derived from its actual WAL, not from the reports that other nodes have
+//! received.
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::world::World;
@@ -18,36 +19,37 @@ use surus_pure::node::slots::Node;
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// One round of the housekeeping, before anything is done.
+/// The state at the start of one slot maintenance round.
 pub struct Round<'a> {
-    /// The facts by which the node decides.
+    /// The facts on which the node bases its decision.
     pub node: Node<'a>,
-    /// The slots as they are.
+    /// The actual slots.
     pub slots: &'a Slots,
     /// The end of the WAL.
     pub end: Lsn,
-    /// The position behind which each client needs WAL, by the name of its slot; see [`needs`].
+    /// The LSN from which each client needs WAL, by slot name; see [`needs`].
     pub needs: &'a BTreeMap<String, Lsn>,
     /// The host's clock, in ms.
     pub now: Millis,
 }
 
-/// A condition that a slot meets after a round.
+/// A condition that a slot must meet after a round.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule {
-    /// It is there.
+    /// The slot exists.
     Stays,
-    /// It holds all WAL behind this position: its client has no more.
+    /// The slot retains all WAL after this LSN, because its client does not have that WAL.
     Holds(Lsn),
-    /// It holds none before this position, unless it is in use: its client has that.
+    /// The slot retains no WAL before this LSN, unless it is active, because its client has that
+    /// WAL.
     Frees(Lsn),
-    /// It is gone, unless it is in use.
+    /// The slot is dropped, unless it is active.
     Goes,
 }
 
-/// The position behind which each client needs the WAL of this node, by the name of its slot. A
-/// member is left out whose history has parted from this one, or whose copy is not the one that was
-/// heard of here.
+/// Returns the LSN from which each client needs this node's WAL, by slot name. A member is omitted
+/// if its history has diverged, or if its data directory is not the copy that it reported to this
+/// node.
 pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
     let mut needs = BTreeMap::new();
     let host = &world.hosts[at];
@@ -71,8 +73,8 @@ pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
     needs
 }
 
-/// The rules for the slots after this round; `unclaimed` are those that no client claims, and since
-/// when.
+/// Returns the rules that the slots must meet after this round. `unclaimed` lists the slots that no
+/// client claims, with the time since which they have been unclaimed.
 pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec<(String, Rule)> {
     let clients = clients(&round.node);
     count_unclaimed(round, &clients, unclaimed);
@@ -93,7 +95,7 @@ pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec
     rules
 }
 
-/// The first rule that does not hold for the slots after the round.
+/// Reports the first rule that the slots violate after the round.
 pub fn broken(rules: &[(String, Rule)], slots: &Slots) -> Option<String> {
     rules.iter().find_map(|(name, rule)| {
         let slot = slots.all.get(name);
@@ -115,11 +117,12 @@ impl Round<'_> {
         self.node.holds_lease && (!self.node.sql.in_recovery || follows_remote)
     }
 
-    /// The rules for a slot whose time is not over; `is_heard`: as [`clients`] has its client.
+    /// Returns the rules for a slot that has not expired, given the value that [`clients`] returns
+    /// for its client.
     fn rules_of(&self, name: &str, is_heard: Option<bool>) -> Vec<Rule> {
         let (node, slot) = (&self.node, self.slots.all.get(name));
         let shown = named(&node.sql.slots, name);
-        // On a replica the leader's slot is the measure; without a leader nothing is done.
+        // A replica follows the leader's slot and does nothing without a leader.
         let leaders = match self.leads() {
             true => Some(shown),
             false => self.leaders_slots().map(|slots| named(slots, name)),
@@ -133,7 +136,7 @@ impl Round<'_> {
         if let (Some(need), Some(slot)) = (self.needs.get(name), slot) {
             let has = |at: Lsn| at <= *need;
             let leader_has = leaders.is_none_or(|slot| slot.is_some_and(|s| has(s.restart_lsn)));
-            // Behind a checkpoint that the decision does not know of, a slot may have to begin
+            // After a checkpoint that the decision did not know about, a slot may have to start
             // later.
             let is_known = self.slots.redo_lsn == node.sql.redo_lsn;
             if has(slot.restart_lsn) && leader_has && is_known {
@@ -159,7 +162,7 @@ impl Round<'_> {
         Some(&sql.slots)
     }
 
-    /// The position up to which the member of this slot says that it has our WAL.
+    /// Returns the LSN up to which the member that owns this slot reports having this node's WAL.
     fn received(&self, name: &str) -> Option<Lsn> {
         let mut members = self.node.cluster.members.iter();
         let (id, _) = members.find(|(_, member)| slot_name(&member.name) == name)?;
@@ -167,8 +170,8 @@ impl Round<'_> {
     }
 }
 
-/// The clients for which a node that may lead keeps slots, by the names of these; false: a member
-/// that was not heard for a while.
+/// Returns the clients for which a potential leader keeps slots, by slot name. The value is false
+/// for a member that has been unreachable for a while.
 fn clients(node: &Node<'_>) -> BTreeMap<String, bool> {
     let mut clients: BTreeMap<String, bool> = BTreeMap::new();
     for (id, member) in &node.cluster.members {
@@ -184,8 +187,8 @@ fn clients(node: &Node<'_>) -> BTreeMap<String, bool> {
     clients
 }
 
-/// Notes since when a slot is unclaimed: no member has its name, or the leader has not heard that
-/// member for a while. A pause does not count.
+/// Records since when each slot has been unclaimed, meaning that no member has its name or the
+/// leader has not received that member's reports for a while. Time during a pause is not counted.
 fn count_unclaimed(
     round: &Round<'_>,
     clients: &BTreeMap<String, bool>,

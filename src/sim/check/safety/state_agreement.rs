@@ -1,15 +1,16 @@
-//! Every member has the same state behind the same entry (CON-17, CON-25): each decides by its own.
+//! Checks that all members have the same state after the same entry (CON-17, CON-25), because each
+//! member decides from its local state.
 use crate::check::Checks;
 use crate::engine::world::World;
 use surus_pure::cluster::state::ClusterState;
 
-/// A node is the first to have applied this much.
+/// Records the state of the first node that applied a new entry.
 pub fn reached(checks: &mut Checks, state: ClusterState) {
     checks.state = Some(state);
     checks.compared.clear();
 }
 
-/// Compares each node once with the first that applied the newest entry.
+/// Compares each node's state once with that of the first node that applied the newest entry.
 pub fn same_everywhere(world: &mut World) -> Option<String> {
     let checks = &mut world.checks;
     let first = checks.state.as_ref().filter(|_| checks.compared.len() < world.hosts.len())?;

@@ -1,13 +1,15 @@
-//! I-QC: in strict mode no commit is acknowledged that no standby has.
+//! Checks I-QC: in strict mode, no commit is acknowledged unless a standby has it.
 //!
-//! It counts from the first commit on that waited for a standby under this configuration: until then the setting may
-//! still be on its way to PostgreSQL. With every change of the configuration, and every start, it begins anew.
+//! The check starts with the first commit that waited for a standby under the current
+//! configuration, because the setting may not have reached PostgreSQL before that. It starts over
+//! after every configuration change and server start.
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::config::SynchronousMode;
 use surus_pure::flow::node::State;
 
-/// A server has just acknowledged commits; `is_held`: synchronous standbys have said that they have them.
+/// Checks commits that a server has just acknowledged. `is_held` is true if synchronous standbys
+/// confirmed them.
 pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {
     let (host, checks) = (&world.hosts[at], &mut world.checks);
     let Some(server) = &host.postgres.server else { return };
@@ -22,7 +24,8 @@ pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {
     }
 }
 
-/// Its node knows the newest configuration, and no step towards another synchronous set is on its way.
+/// Returns true if the node leads in strict mode, knows the newest configuration and is not
+/// changing the synchronous set.
 fn leads_strictly(host: &Host, config_version: u64) -> bool {
     let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return false };
     let dynamic = core.dynamic();

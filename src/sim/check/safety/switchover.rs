@@ -1,7 +1,9 @@
-//! I-SW: by a switchover the lease goes to a member that has everything. While there is none, the old leader keeps it.
+//! Checks I-SW: a switchover passes the lease only to a member that has all WAL. Until there is
+//! such a member, the old leader keeps the lease.
 //!
-//! And writers wait for its stop and a few seconds at most: it stops for a candidate that receives its WAL, and waits
-//! for a short time only until a member has the rest.
+//! Writers also wait no longer than the leader's shutdown plus a few seconds. The leader stops only
+//! for a candidate that is receiving its WAL, and then waits only briefly for a member to receive
+//! the rest.
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
 use surus_pure::cluster::state::command::Command;
@@ -9,12 +11,14 @@ use surus_pure::flow::switchover::Switchover;
 use surus_pure::machine::Machine;
 use surus_pure::operation::{Operation, StopMode};
 
-/// Polls by which a leader that has stopped finds out whether a member has everything: ten in a second, and some more
-/// than the chart `switchover` leaves time for in one state. A daemon that stands still makes none.
+/// Maximum number of polls with which a stopped leader checks whether a member has all WAL. There
+/// are ten polls per second, and the limit slightly exceeds the time that the `switchover` chart
+/// allows in one state. A frozen daemon does not poll.
 const POLLS_MAX: u32 = 60;
 
-/// A leader proposes this. In a switchover the member that is named, or any where none is, has all of its WAL. Where a
-/// disk was lost, or a copy was ordered anew, a member may have lost it since it said so.
+/// Checks a command that a leader proposes. In a switchover, the named member (or any member, if
+/// none is named) must have all of the leader's WAL. After a disk loss or a reinitialization, a
+/// member may have lost WAL that it had reported.
 pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
     let Command::Release { epoch, hand_over_to, carried_out: true, .. } = command else {
         return None;
@@ -34,15 +38,17 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
     })
 }
 
-/// True where another site is followed, a disk was lost, or a copy was ordered anew; and where this lease is over: a
-/// daemon that has just come back may go on with its switchover long after another has led.
+/// Returns true in a standby cluster, after a disk loss or a reinitialization, and if this lease
+/// has ended. A restarted daemon may resume its switchover long after another member has taken
+/// over.
 fn is_exempt(world: &World, epoch: u64) -> bool {
     let lost = world.checks.disks_lost > 0 || !world.checks.reinitialized.is_empty();
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.as_ref());
     lost || world.ctx.plan.standby || lease.is_none_or(|lease| lease.epoch != epoch)
 }
 
-/// I-SW-3: an operation is polled, so often by now. In a switchover writers wait while PostgreSQL stops, and after it.
+/// Checks I-SW-3 at each poll of an operation; `polls` is the count so far. In a switchover,
+/// writers wait during and after the shutdown of PostgreSQL.
 pub fn polled(world: &World, at: usize, (operation, polls): (&Operation, u32)) -> Option<String> {
     match operation {
         Operation::StopPostgres { mode: StopMode::Fast } if polls == 1 => stops(world, at),
@@ -51,7 +57,8 @@ pub fn polled(world: &World, at: usize, (operation, polls): (&Operation, u32)) -
     }
 }
 
-/// The leader begins to stop: the candidate has all WAL up to the checkpoint before, so that little is left to be sent.
+/// Checks that the candidate has all WAL up to the preceding checkpoint when the leader starts to
+/// stop, so that little remains to be sent.
 fn stops(world: &World, at: usize) -> Option<String> {
     let host = &world.hosts[at];
     let exchange = switchover(host).filter(|exchange| !is_exempt(world, exchange.epoch))?;
@@ -62,14 +69,14 @@ fn stops(world: &World, at: usize) -> Option<String> {
         .then(|| format!("{name} stops for {candidate}, which is at {has}, not at {wanted}"))
 }
 
-/// The leader has stopped, and no other member is known to have everything.
+/// Reports a leader that has stopped and is still waiting for another member to have all WAL.
 fn waits(host: &Host) -> Option<String> {
     let name = &host.name;
     let has_stopped = switchover(host)?.shutdown.is_some();
     has_stopped.then(|| format!("{name} has stopped for a switchover, and lets writers wait"))
 }
 
-/// The switchover that this node carries out.
+/// Returns the switchover that this node is performing.
 fn switchover(host: &Host) -> Option<&Switchover> {
     let machine = host.daemon.as_ref()?.flows.last()?.frame.machine();
     machine.as_any().downcast_ref::<Machine<Switchover>>().map(Machine::knowledge)

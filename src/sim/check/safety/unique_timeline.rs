@@ -1,8 +1,9 @@
-//! P2: no two leaders begin the same timeline. Members and archives tell histories apart by its number: what the one
-//! wrote would pass for the other's.
+//! Checks P2: no two leaders create the same timeline. Members and archives identify a history by
+//! its timeline ID, so one leader's WAL would be mistaken for the other's.
 use crate::engine::world::World;
 
-/// This server begins a timeline, by order of Surus. What a person or another site begins is theirs.
+/// Checks a timeline that this server creates at Surus's request. Timelines created manually or by
+/// another site are exempt.
 pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let host = &world.hosts[at];
     let is_judged = !world.ctx.plan.standby && !host.postgres.is_made_by_hand();

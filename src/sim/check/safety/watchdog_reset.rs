@@ -1,14 +1,15 @@
-//! I-WD: the watchdog device resets a machine that stands still before another node leads, and no machine whose
-//! guard works.
+//! Checks I-WD: the watchdog device resets a stalled host before another node becomes the leader,
+//! and never resets a host whose guard works.
 //!
-//! In the moment in which a suspended host goes on, its PostgreSQL may be writable before the guard has woken.
-//! That is excused elsewhere because of this.
+//! When a suspended host resumes, its PostgreSQL may be writable before the guard wakes up. Other
+//! checks tolerate that because of this invariant.
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::state::Lease;
 
-/// The device resets this machine now: the deadline of the guard must have passed, which each renewal moves.
+/// Checks that the guard's deadline, which each renewal extends, has passed when the device resets
+/// this host.
 pub fn reset(host: &Host, ctx: &Context) -> Option<String> {
     let more = host.guard.process.as_ref()?.deadline().saturating_sub(host.local(ctx));
     let name = &host.name;
@@ -19,8 +20,8 @@ pub fn reset(host: &Host, ctx: &Context) -> Option<String> {
     })
 }
 
-/// A lease was granted just now: a suspended host that led before has been reset, unless its device counts for
-/// another ttl still.
+/// Checks that a suspended former leader has been reset when a lease is granted, unless its device
+/// still uses the timeout of a different `ttl`.
 pub fn granted(world: &World, lease: &Lease) -> Option<String> {
     let host = world.hosts.iter().find(|host| {
         let device = host.guard.watchdog.as_ref();

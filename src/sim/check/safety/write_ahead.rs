@@ -1,10 +1,12 @@
-//! P6: no effect before the record, or the log entry, that it follows from is durable.
+//! Checks P6: no effect occurs before the journal record or Raft log entry that causes it is
+//! durable.
 use raft::eraftpb::{Message, MessageType};
 
 use crate::check::Checks;
 use crate::model::host::Host;
 
-/// An operation begins: its flow's last durable record must be the one that ordered it.
+/// Checks that an operation starts only after the record that requested it is the flow's last
+/// durable record.
 pub fn operation_is_recorded(
     checks: &mut Checks,
     host: &Host,
@@ -26,7 +28,7 @@ pub fn operation_is_recorded(
     }
 }
 
-/// A Raft message leaves: what it promises must be on the disk.
+/// Checks that the state that an outgoing Raft message acknowledges is durable.
 pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
     if message.reject {
         return;
@@ -56,7 +58,7 @@ pub fn message_is_durable(checks: &mut Checks, host: &Host, message: &Message) {
     }
 }
 
-/// A vote leaves: in this term this node, in all its lives, may vote for no other.
+/// Checks that a node votes for only one candidate per term, across all of its restarts.
 fn votes_once(checks: &mut Checks, host: &Host, message: &Message) {
     let of = (host.raft_id, message.term);
     let given = *checks.votes.entry(of).or_insert(message.to);

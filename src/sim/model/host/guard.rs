@@ -1,4 +1,4 @@
-//! PostgreSQL of one host under its guard: the deadline that both follow, and how the server ends.
+//! Connects a host's PostgreSQL with its guard: applies lease deadlines and terminates the server.
 use super::Host;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -7,7 +7,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::watchdog::{Step, step};
 
 impl Host {
-    /// Ends every process of PostgreSQL, for whatever reason.
+    /// Terminates all PostgreSQL processes, for any reason.
     pub fn end_postgres(&mut self, clean: bool, ctx: &mut Context) {
         if !self.postgres.runs() {
             return;
@@ -18,7 +18,8 @@ impl Host {
         ctx.for_daemon(self.at, wait, DaemonEvent::PostgresDied);
     }
 
-    /// Gives the guard of an earlier life, which the daemon has just found, the deadline in force.
+    /// Passes the current deadline to a guard of an earlier incarnation that the daemon has just
+    /// found.
     pub fn find_guard(&mut self, ctx: &mut Context) {
         let local = self.local(ctx);
         let core = self.daemon.as_ref().map(|daemon| &daemon.core);
@@ -27,15 +28,17 @@ impl Host {
         }
     }
 
-    /// Notifies the consensus of a guard that is bound to this deadline, if none is left over.
+    /// Notifies the consensus machine that the guard is bound to this deadline, unless an unknown
+    /// guard is left over.
     pub fn notify_bound(&mut self, epoch: u64, deadline: Millis, ctx: &Context) {
         if let Some(daemon) = self.daemon.as_mut().filter(|_| self.guard.is_bound(ctx.now)) {
             daemon.core.guard_is_bound(epoch, deadline);
         }
     }
 
-    /// The lease has this deadline now: the guard is bound to it, and an open watchdog device fed, or closed where
-    /// it has no time. The time that the device needs is taken off the deadline.
+    /// Applies a new lease deadline. Binds the guard to it and feeds an open watchdog device, or
+    /// closes the device if it cannot be used with this deadline. The time that the device needs is
+    /// subtracted from the deadline.
     pub fn follow_deadline(&mut self, epoch: u64, deadline: Millis, ctx: &mut Context) {
         let local = self.local(ctx);
         let Some(daemon) = &mut self.daemon else { return };
@@ -50,7 +53,7 @@ impl Host {
         fed.into_iter().for_each(|device| device.feed(deadline, local, ctx));
     }
 
-    /// Opens the watchdog device of a leader that has none.
+    /// Opens the watchdog device on a leader that has none open.
     pub fn open_watchdog(&mut self, ctx: &mut Context) {
         let Some(daemon) = self.daemon.as_ref().filter(|_| ctx.plan.watchdog) else { return };
         let is_wanted = self.guard.process.is_some() && self.guard.watchdog.is_none();
@@ -66,13 +69,13 @@ impl Host {
         }
     }
 
-    /// The guard's kill succeeds.
+    /// Completes the guard's kill of PostgreSQL.
     pub fn guard_kills(&mut self, guard: u64, ctx: &mut Context) {
         if self.guard.has_killed(guard) {
             ctx.log(self.at, "the guard has stopped PostgreSQL");
             let right = self.guard.right_until;
             self.end_postgres(false, ctx);
-            self.guard.right_until = right; // it ended sooner than it might have
+            self.guard.right_until = right; // the checks assume the slowest kill
         }
     }
 }

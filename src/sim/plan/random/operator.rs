@@ -1,4 +1,5 @@
-//! The operator in a drawn plan: restarts, copies, orders for another leader, pauses, settings.
+//! Generates the operator actions of a plan: restarts, reinitializations, leader changes, pauses
+//! and settings.
 use crate::engine::rng::Rng;
 use crate::fault::random;
 use crate::fault::{Fault, Target};
@@ -6,8 +7,8 @@ use crate::plan::Plan;
 use surus_pure::cluster::Millis;
 
 impl Plan {
-    /// In three of four seeds the operator restarts a server, or asks for a copy and cancels it; or
-    /// operations fail.
+    /// For three seeds in four, adds restarts, stops, canceled reinitializations or failing
+    /// operations.
     pub(super) fn let_operator_act(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x0BE8_A7ED);
         (self.pre_promote, self.has_tool) = (rng.in_thousand(200), rng.in_thousand(300));
@@ -30,8 +31,9 @@ impl Plan {
         }
     }
 
-    /// In one seed of three there are switchovers and failovers to a name, at once and for later; half
-    /// of them while the standbys fall behind, and the leader dies before the time has come.
+    /// For one seed in three, adds immediate and scheduled switchovers and failovers to a named
+    /// member. In half of them the standbys fall behind and the leader fails before the request is
+    /// due.
     pub(super) fn order_leaders(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x00DE_12ED);
         if self.standby || rng.below(3) != 0 {
@@ -50,8 +52,8 @@ impl Plan {
         }
     }
 
-    /// In one seed of eight the cluster is paused for a while; in four of ten of these a standby is promoted by hand,
-    /// and in two of ten a server ends and is started by hand.
+    /// For one seed in eight, pauses the cluster for a while. In 40% of those a standby is promoted
+    /// manually, and in 20% a server is killed and started manually.
     pub(super) fn pause(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x9A05_E000);
         if rng.in_thousand(125) {
@@ -72,8 +74,8 @@ impl Plan {
         }
     }
 
-    /// In three of eight seeds settings change, often two of them at nearly the same time, and often
-    /// just before something else happens to the leader or to the arbiter.
+    /// For three seeds in eight, changes settings. Often two changes nearly coincide, or a fault
+    /// hits the leader or the arbiter just afterwards.
     pub(super) fn change_settings(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x5E77_1465);
         if !rng.in_thousand(375) {
@@ -93,7 +95,8 @@ impl Plan {
         }
     }
 
-    /// The leader's daemon stands still or is gone, and so is the arbiter, soon after a setting changed.
+    /// Freezes, isolates or kills the leader's daemon soon after a setting changes, and often kills
+    /// the arbiter as well.
     fn disturb_a_change(&mut self, at: Millis, rng: &mut Rng) {
         let ms = rng.between(1_000, 40_000);
         let (target, soon) = (Target::Holder, at + rng.between(1, 4_000));
@@ -110,7 +113,7 @@ impl Plan {
         self.heal_at = self.heal_at.max(soon + ms);
     }
 
-    /// In one seed of five the tags of members change, up to four times.
+    /// For one seed in five, changes member tags up to four times.
     pub(super) fn change_tags(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x7A65_C4A6);
         if !rng.in_thousand(200) {
@@ -122,8 +125,8 @@ impl Plan {
         }
     }
 
-    /// Members are removed while they run, or move. Only for those who ask for such faults: every known seed stays the
-    /// story that it is.
+    /// Removes running members and moves members to other addresses. These faults are generated
+    /// only on request, so that known seeds keep their scenarios.
     pub(super) fn change_members(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x3E3B_E250);
         for _ in 0..rng.between(1, 3) {
