@@ -1,3 +1,4 @@
-//! Any text is a chart that can be drawn and walked, or a list of faults.
+//! Checks that any text parses to a chart that can be rendered and executed, or to a list of
+//! errors.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::chart::source(bytes));

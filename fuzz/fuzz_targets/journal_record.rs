@@ -1,3 +1,3 @@
-//! Any record that parses is resumed in a legal state.
+//! Checks that any journal record that parses resumes in a valid state.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::journal::record(bytes));

@@ -1,3 +1,3 @@
-//! Any commands on any snapshot are applied alike on every node.
+//! Checks that every node gets the same result from any commands on any snapshot.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::replicated::state(bytes));

@@ -1,3 +1,3 @@
-//! Any request is answered.
+//! Checks that every REST request gets a response.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::rest::request(bytes));

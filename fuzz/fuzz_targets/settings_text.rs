@@ -1,3 +1,3 @@
-//! Any text that people write is read or refused.
+//! Checks that any user-written setting is parsed or rejected without panicking.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::texts::settings(bytes));

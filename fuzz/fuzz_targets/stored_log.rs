@@ -1,3 +1,3 @@
-//! Any stored log that passed its checksums is restored and goes on.
+//! Checks that any stored Raft log with valid checksums can be restored and used.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::host::fuzz::stored_log(bytes));

@@ -1,3 +1,3 @@
-//! Any output of a program is read or refused.
+//! Checks that any command output is parsed or rejected without panicking.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::texts::tool_output(bytes));
