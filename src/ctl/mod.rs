@@ -1,8 +1,8 @@
-//! The operator's commands, in Patroni's words: `surus ctl`, `surusctl`, `patronictl`.
+//! The operator's Patroni-compatible commands: `surus ctl`, `surusctl` and `patronictl`.
 //!
-//! They talk REST to whichever member answers first and exit as `patronictl` does: 0, 1 with
-//! `Error: …` or `Aborted!`, 2 for wrong usage. A refusal by a member prints `Failed…` and exits 0,
-//! with `--strict` 1.
+//! The commands use the REST API of the first member that responds. They exit as `patronictl` does:
+//! 0 on success, 1 with `Error: …` or `Aborted!`, and 2 for invalid usage. If a member refuses a
+//! request, the command prints `Failed…` and exits with 0, or with 1 under `--strict`.
 mod args;
 pub(crate) mod client;
 pub mod command;
@@ -22,14 +22,14 @@ pub use self::args::DoctorAlone;
 use self::args::{Arguments, Task};
 use surus_pure::problem::Problem;
 
-/// The reason for which a command ends early.
+/// The reason why a command ends early.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// `Error: …`, exit code 1.
+    /// Prints `Error: …` and exits with code 1.
     Error(String),
-    /// The operator declined, or there was no terminal to ask on.
+    /// The operator declined, or there was no terminal for the prompt.
     Aborted,
-    /// All is said; the exit code is the answer.
+    /// All output has been printed, and the exit code is the result.
     Code(i32),
 }
 
@@ -55,7 +55,8 @@ pub(crate) type Outcome<T = ()> = Result<T, Stop>;
 
 /// Runs one command and returns the exit code.
 ///
-/// `args` are the words after the command's own name, `called_as` is that name for messages.
+/// `args` are the arguments after the command name, and `called_as` is the command name to use in
+/// messages.
 pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
     let words = iter::once(OsString::from(called_as)).chain(args);
     let parsed = Arguments::command()
@@ -75,7 +76,7 @@ pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
     }
 }
 
-/// Runs `surus doctor`, which is `surus ctl doctor`; its exit code.
+/// Runs `surus doctor`, which is the same as `surus ctl doctor`, and returns the exit code.
 pub fn examine(task: DoctorAlone) -> i32 {
     exit_code(perform(&Arguments::from(task)))
 }

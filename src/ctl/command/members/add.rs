@@ -1,4 +1,5 @@
-//! `members add`: what the file of a new node needs, with a fresh token (CON-8).
+//! Implements `members add`, which prints the configuration for a new node with a new join token
+//! (CON-8).
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -11,9 +12,9 @@ use crate::ctl::client::{Client, Silence};
 use crate::ctl::command::tokens;
 use crate::ctl::render::table::line;
 
-/// Time between two looks at the members.
+/// The interval between polls of the member list.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Longest wait for the new member: it copies the data first.
+/// The maximum wait for the new member, which has to copy the data first.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub fn add(client: &Client, order: &AddMember) -> Outcome {
@@ -45,7 +46,7 @@ fn names(client: &Client) -> Outcome<Vec<Value>> {
     Ok(rows(client)?.into_iter().map(|member| member["name"].clone()).collect())
 }
 
-/// Tells each step of the new member until it has the vote that it is to get.
+/// Prints each status change of the new member until it has reached its requested role.
 fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
     let (began, mut told, mut silence) = (Instant::now(), Value::Null, Silence::default());
     while began.elapsed() < WAIT_MAX {
@@ -74,13 +75,13 @@ mod tests {
     use super::*;
     use crate::ctl::testing;
 
-    /// A copy takes hours, and daemons restart meanwhile.
+    /// A base backup can take hours, and daemons may restart in the meantime.
     #[test]
     fn a_member_that_is_silent_for_a_moment_ends_no_wait() {
         let mut requests = 0;
         let client = testing::client(move |_| {
             requests += 1;
-            // The first one gets no answer.
+            // The first request gets no response.
             (requests > 1).then(|| json!([{"name": "n4", "vote": "voter"}]))
         });
         assert_eq!(wait(&client, &[], JoinRole::Voter), Ok(()));

@@ -1,4 +1,4 @@
-//! `members move`: the other members dial one at its new Raft address.
+//! Implements `members move`, which makes the other members connect to a member's new Raft address.
 use std::thread;
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use crate::ctl::client::{Client, Response, base};
 use crate::ctl::render::table::line;
 use surus_pure::problem::Problem;
 
-/// Longest wait for an answer: a member looks for ten seconds whether it reaches the one that has moved.
+/// The response timeout. A member tries for ten seconds to reach the member that has moved.
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
 
-/// A member's name, and its answer; an error where there was none.
+/// A member's name and its response, or an error if it did not respond.
 type Told = (String, Result<Response, Problem>);
 
-/// Has the other members dial one at its new address. Each of them is asked: without a majority none can tell the rest.
+/// Makes the other members connect to a member's new address. Each member is contacted directly,
+/// because without a majority the change cannot be replicated.
 pub fn move_member(client: &Client, order: &MoveMember) -> Outcome {
     let mut is_dialled = false;
     for (name, answer) in tell_others(client, order, ANSWER_WAIT)? {
@@ -36,7 +37,8 @@ pub fn move_member(client: &Client, order: &MoveMember) -> Outcome {
     Err(format!("no member dials {} there", order.name).into())
 }
 
-/// Tells them the new address, all at once: one whose daemon is frozen holds up no other.
+/// Sends the new address to all other members concurrently, so that a frozen daemon does not delay
+/// the rest.
 fn tell_others(client: &Client, order: &MoveMember, wait: Duration) -> Outcome<Vec<Told>> {
     let body = client.cluster()?;
     let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
@@ -65,7 +67,8 @@ mod tests {
         TcpListener::bind("127.0.0.1:0").expect("a free port")
     }
 
-    /// Tells n1 and n2, which are both asked there, that n3 has moved; true of each that answers.
+    /// Notifies n1 and n2, which both use `listener`, that n3 has moved. Returns whether each
+    /// member responded.
     fn told_at(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
         let at = listener.local_addr().expect("it listens");
         let member = json!({"api_url": format!("http://{at}/patroni")});
@@ -76,13 +79,13 @@ mod tests {
         answers.into_iter().map(|(name, answer)| (name, answer.is_ok())).collect()
     }
 
-    /// Each frozen daemon held up the next member for ten minutes.
+    /// Otherwise each frozen daemon would delay the next member by the full timeout.
     #[test]
     fn members_are_told_of_a_move_all_at_once() {
         let asked = listener();
         let own = asked.try_clone().expect("a second handle");
         thread::spawn(move || {
-            // None is answered before both are asked.
+            // Respond only after both requests have arrived.
             let both: Vec<TcpStream> = own.incoming().flatten().take(2).collect();
             for mut stream in both {
                 testing::request(&mut stream);
@@ -93,7 +96,7 @@ mod tests {
         assert_eq!(told_at(&asked, ANSWER_WAIT), answers);
     }
 
-    /// They dial it there only once the log has the address.
+    /// These members use the new address only once the Raft log contains it.
     #[test]
     fn members_that_do_not_answer_are_named() {
         let silent = [("n1".to_owned(), false), ("n2".to_owned(), false)];
