@@ -30,35 +30,36 @@ pub use switch::{Failover, Switchover};
 pub use token::{JoinRole, NewToken, Token, TokenTask};
 pub use upgrade::{Upgrade, UpgradeTask};
 
-/// Look at a cluster and change it.
+/// Inspect and manage a cluster.
 #[derive(Parser, Debug)]
 #[command(disable_version_flag = true, args_override_self = true)]
 pub struct Arguments {
-    /// The way to the cluster
+    /// Connection options
     #[command(flatten)]
     pub client: ClientOptions,
-    /// End with 1 where patronictl prints a failure and ends with 0
+    /// Exit with status 1 in the cases where patronictl prints a failure but exits with status 0
     #[arg(long, global = true, env = "PATRONICTL_STRICT", value_parser = FalseyValueParser::new())]
     pub strict: bool,
-    /// Of Citus, which Surus does not manage
+    /// Citus group (Surus does not manage Citus)
     #[arg(long, global = true, hide = true)]
     pub group: Option<String>,
-    /// The command
+    /// The command to run
     #[command(subcommand)]
     pub task: Task,
 }
 
-/// How the cluster is reached.
+/// Options for connecting to the cluster.
 #[derive(Args, Debug)]
 pub struct ClientOptions {
-    /// Configuration file; default: that of PATRONICTL_CONFIG_FILE, else ~/.config/patroni/patronictl.yaml
+    /// Configuration file; default: PATRONICTL_CONFIG_FILE if set, otherwise
+    /// ~/.config/patroni/patronictl.yaml
     #[arg(short = 'c', long, value_name = "FILE")]
     pub config_file: Option<PathBuf>,
-    /// Address of any member's REST interface, host:port, instead of the configuration's; default: that of DCS_URL.
-    /// https://host:port#SHA256 knows it by the fingerprint of its certificate
+    /// REST API address (host:port) of any member, overriding the configuration file; default:
+    /// DCS_URL. Use https://host:port#SHA256 to verify the member by its certificate fingerprint
     #[arg(short = 'd', long = "dcs-url", visible_alias = "dcs", value_name = "URL")]
     pub dcs_url: Option<String>,
-    /// Accept any certificate of the members
+    /// Do not verify the members' TLS certificates
     #[arg(short = 'k', long)]
     pub insecure: bool,
 }
@@ -67,17 +68,17 @@ pub struct ClientOptions {
 pub enum Task {
     /// List the members of a cluster
     List(List),
-    /// Show the members as a tree of replication
+    /// Show the replication topology as a tree
     Topology(Topology),
-    /// Hand the leadership over in an orderly way
+    /// Switch over to another member in a controlled way
     Switchover(Switchover),
-    /// Promote a candidate, also without a leader
+    /// Promote a candidate, even if there is no leader
     Failover(Failover),
     /// Restart PostgreSQL on members
     Restart(Restart),
     /// Rebuild the data directory of a replica
     Reinit(Reinit),
-    /// Let members read their configuration files again
+    /// Make members reload their configuration files
     Reload(Reload),
     /// Discard scheduled restarts or a scheduled switchover
     Flush(Flush),
@@ -85,62 +86,64 @@ pub enum Task {
     ShowConfig(Cluster),
     /// Edit the dynamic configuration
     EditConfig(EditConfig),
-    /// Show timelines and how they came about
+    /// Show the timeline history and the reason for each timeline switch
     History(History),
-    /// Show what operators asked for, who led, and members that came and went
+    /// Show operator requests, leader changes and membership changes
     Events(Events),
     /// Print a connection string
     Dsn(Dsn),
     /// Print versions
     Version(Version),
-    /// Print the value of one of Patroni's store keys
+    /// Print the value of a Patroni DCS key
     DcsGet(DcsGet),
-    /// Make a standby cluster a primary cluster
+    /// Promote a standby cluster to a primary cluster
     PromoteCluster(PromoteCluster),
-    /// Make a primary cluster follow another one
+    /// Demote a primary cluster to a standby cluster
     DemoteCluster(DemoteCluster),
-    /// Show votes and how many members may still fail; add members, change their votes, remove lost ones
+    /// Show Raft voters and failure tolerance; add members, change their voting role or remove lost
+    /// members
     Members(Members),
-    /// Show where the arbiter is (the Raft leader), and why; move it
+    /// Show which member is the arbiter (the Raft leader) and why, or move the arbiter
     Arbiter(Arbiter),
-    /// Make, show and revoke tokens by which other nodes join
+    /// Create, list and revoke join tokens for new nodes
     Token(Token),
-    /// Show the versions of the members and the cluster's feature level; make an upgrade final
+    /// Show member versions and the cluster's feature level, or finalize an upgrade
     Upgrade(Upgrade),
-    /// Show what is at risk, the most urgent first, and what to do; ends with 2 for critical, 1 for warnings
+    /// Report risks and their remedies, most urgent first; exits with status 2 for critical
+    /// findings and 1 for warnings
     Doctor(Doctor),
-    /// Maintenance mode: nothing happens by itself until `resume`
+    /// Enter maintenance mode: disable all automatic actions until `resume`
     Pause(Pause),
-    /// End the maintenance mode
+    /// Leave maintenance mode
     Resume(Resume),
     /// Run an SQL statement on a member
     Query(Query),
-    /// Give a cluster up: moves this node's part of its state aside
+    /// Remove a cluster by moving this node's copy of the cluster state aside
     Remove(Remove),
 }
 
 #[derive(Args, Debug)]
 pub struct Doctor {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,
-    /// One line for Nagios and its like, which ends with 3 where no member answers
+    /// Print one line for Nagios-compatible monitoring; exits with status 3 if no member responds
     #[arg(long)]
     pub check: bool,
-    /// List what is only worth knowing, too
+    /// Also list informational findings
     #[arg(long)]
     pub all: bool,
 }
 
-/// `surus doctor`: the command, and the options of `surus ctl` that it needs.
+/// Arguments of `surus doctor`: the `doctor` options and the `surus ctl` options that it needs.
 #[derive(Args, Debug)]
 pub struct DoctorAlone {
-    /// The way to the cluster
+    /// Connection options
     #[command(flatten)]
     pub client: ClientOptions,
-    /// The command's own
+    /// Options of the `doctor` command
     #[command(flatten)]
     pub doctor: Doctor,
 }
@@ -154,7 +157,7 @@ impl From<DoctorAlone> for Arguments {
 
 #[derive(Args, Debug)]
 pub struct Remove {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
@@ -174,7 +177,7 @@ pub enum Format {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RoleChoice {
     Leader,
-    // Scripts from before Patroni 4 name it so.
+    // Scripts written before Patroni 4 use the name `master`.
     #[value(alias = "master")]
     Primary,
     StandbyLeader,
@@ -185,22 +188,23 @@ pub enum RoleChoice {
 
 #[derive(Args, Debug)]
 pub struct Cluster {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
 }
 
 #[derive(Args, Debug)]
 pub struct Watch {
-    /// Show again every two seconds
+    /// Refresh the output every two seconds
     #[arg(short = 'W')]
     pub watch_two: bool,
-    /// Show again every SECONDS
+    /// Refresh the output every SECONDS seconds
     #[arg(short = 'w', long, value_name = "SECONDS")]
     pub watch: Option<f64>,
 }
 
 impl Watch {
-    /// Time between two outputs, a day at most; `None`: there is one only.
+    /// Returns the refresh interval, capped at one day, or `None` if the output is printed only
+    /// once.
     pub fn every(&self) -> Option<Duration> {
         let seconds = self.watch.or(self.watch_two.then_some(2.0)).filter(|s| *s > 0.0)?;
         Some(Duration::from_secs_f64(seconds.min(86_400.0)))
@@ -209,60 +213,61 @@ impl Watch {
 
 #[derive(Args, Debug)]
 pub struct List {
-    /// Names of clusters; default: the configuration's scope
+    /// Cluster names; default: the scope in the configuration file
     pub clusters: Vec<String>,
-    /// Show columns that are empty
+    /// Also show empty columns
     #[arg(short, long)]
     pub extended: bool,
-    /// Print the time first
+    /// Print a timestamp before the output
     #[arg(short, long)]
     pub timestamp: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,
-    /// Repetition of the output
+    /// Refresh options
     #[command(flatten)]
     pub watch: Watch,
 }
 
 #[derive(Args, Debug)]
 pub struct Topology {
-    /// Names of clusters; default: the configuration's scope
+    /// Cluster names; default: the scope in the configuration file
     pub clusters: Vec<String>,
-    /// Repetition of the output
+    /// Refresh options
     #[command(flatten)]
     pub watch: Watch,
 }
 
 #[derive(Args, Debug)]
 pub struct EditConfig {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Do not print the difference
+    /// Do not print the diff
     #[arg(short, long)]
     pub quiet: bool,
-    /// Set a key: ttl=30, or a.b=value
+    /// Set a configuration key, for example ttl=30 or a.b=value
     #[arg(short, long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Set a PostgreSQL parameter: work_mem=64MB
+    /// Set a PostgreSQL parameter, for example work_mem=64MB
     #[arg(short, long = "pg", value_name = "NAME=VALUE")]
     pub pg: Vec<String>,
-    /// Merge a YAML file, - for standard input
+    /// Merge a YAML file into the configuration (- for standard input)
     #[arg(long, value_name = "FILE")]
     pub apply: Option<String>,
-    /// Take the whole configuration from a YAML file, - for standard input
+    /// Replace the whole configuration with a YAML file (- for standard input)
     #[arg(long, value_name = "FILE", conflicts_with = "apply")]
     pub replace: Option<String>,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Args, Debug)]
 pub struct History {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Show how long each phase of a change of leader took: in ms, since the leader before was last heard
+    /// Show the timing of each phase of a leader change, in ms since the last contact with the
+    /// previous leader
     #[arg(long)]
     pub phases: bool,
     /// Output format
@@ -272,27 +277,27 @@ pub struct History {
 
 #[derive(Args, Debug)]
 pub struct Dsn {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Any member of this role; default: leader
+    /// Use any member with this role; default: leader
     #[arg(short, long, value_enum)]
     pub role: Option<RoleChoice>,
-    /// The member of this name
+    /// Use the member with this name
     #[arg(short, long)]
     pub member: Option<String>,
 }
 
 #[derive(Args, Debug)]
 pub struct Version {
-    /// Name of a cluster, to show its members' versions, too
+    /// Cluster name; if given, the versions of its members are also shown
     pub cluster: Option<String>,
-    /// Names of members; default: all
+    /// Member names; default: all members
     pub members: Vec<String>,
 }
 
 #[derive(Args, Debug)]
 pub struct DcsGet {
-    /// initialize, leader, config, history, status, sync, failover or members/NAME
+    /// Key to print: initialize, leader, config, history, status, sync, failover or members/NAME
     pub key: String,
 }
 

@@ -1,4 +1,4 @@
-//! The REST client for the cluster that a command names.
+//! Creates the REST client for the cluster that a command addresses.
 use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,17 @@ pub use surus_host::rest_client::{
 };
 use surus_pure::config::{Config, Fault, fingerprint};
 
-/// A longer silence is a failure to a command that waits.
+/// How long a waiting command tolerates getting no response before it fails.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// The time for which a command that waits has had no answer: a daemon may restart meanwhile.
+/// Tracks how long a waiting command has had no response. Short outages are tolerated because a
+/// daemon may be restarting.
 #[derive(Default)]
 pub struct Silence(Option<Instant>);
 
 impl Silence {
-    /// The answer; `None`: there is none, and not for long.
+    /// Returns the response, or `None` if the request failed but the outage is still short. Returns
+    /// the error once the outage is too long.
     pub fn tolerate<T, E>(&mut self, answer: Result<T, E>) -> Result<Option<T>, E> {
         match answer {
             Ok(answer) => {
@@ -62,7 +64,7 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     Ok(Client::new(config, doors))
 }
 
-/// The base address that `-d` gives, and the fingerprint of its certificate, if one stands behind a `#`.
+/// Splits the `-d` value into the base URL and the optional certificate fingerprint after `#`.
 fn address(url: &str) -> Outcome<(String, Option<String>)> {
     let Some((url, pin)) = url.split_once('#') else { return Ok((base(url), None)) };
     let door = base(url);
@@ -74,7 +76,8 @@ fn address(url: &str) -> Outcome<(String, Option<String>)> {
     Ok((door, Some(fingerprint(pin).ok_or(wrong)?)))
 }
 
-/// The configuration; only the default file may be missing, and then the environment counts alone.
+/// Loads the configuration. Only the default file may be missing, in which case only the
+/// environment is used.
 fn load(path: Option<&Path>) -> Outcome<Option<Config>> {
     let path = match path {
         Some(path) => path.to_owned(),
@@ -86,13 +89,13 @@ fn load(path: Option<&Path>) -> Outcome<Option<Config>> {
     load_named(&path).map(Some)
 }
 
-/// The part of the configuration at a path that a client needs: a node's own file, or one with only
-/// the way to the cluster.
+/// Loads the settings that a client needs, either from a node's configuration file or from a file
+/// that contains only connection settings.
 pub fn load_named(path: &Path) -> Outcome<Config> {
     load_as(path, config::load_for_client)
 }
 
-/// The whole configuration of a node.
+/// Loads the complete configuration of a node.
 pub fn load_node(path: &Path) -> Outcome<Config> {
     load_as(path, config::load_file)
 }
@@ -113,12 +116,12 @@ fn told(faults: Vec<Fault>) -> Stop {
     Stop::Error(faults.join("\n"))
 }
 
-/// A variable of the environment; an empty one counts as unset, as for patronictl.
+/// Returns an environment variable. An empty value is treated as unset, as in patronictl.
 fn variable(name: &str) -> Option<OsString> {
     env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// The place where patronictl looks, by these variables.
+/// Returns patronictl's default configuration path for the given environment.
 fn default_path(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     let own = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let configurations = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")))?;

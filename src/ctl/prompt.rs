@@ -1,10 +1,9 @@
-//! Questions to the operator. Without a terminal, or at the end of the input, the command is
-//! aborted.
+//! Interactive prompts. The command is aborted if there is no terminal or the input has ended.
 use std::io::{self, BufRead, Write};
 
 use super::{Outcome, Stop};
 
-/// Asks for a text; an empty answer takes the default.
+/// Prompts for a value. An empty answer selects the default.
 pub fn ask(question: &str, default: Option<&str>) -> Outcome<String> {
     let shown = default.map(|default| format!(" [{default}]")).unwrap_or_default();
     let answer = read(&format!("{question}{shown}: "))?;
@@ -15,7 +14,7 @@ pub fn ask(question: &str, default: Option<&str>) -> Outcome<String> {
     }
 }
 
-/// Asks for a secret, which is not shown while it is typed.
+/// Prompts for a secret without echoing it.
 pub fn ask_secret(question: &str) -> Outcome<String> {
     let terminal = io::stdin();
     let shown = rustix::termios::tcgetattr(&terminal).ok();
@@ -32,17 +31,18 @@ pub fn ask_secret(question: &str) -> Outcome<String> {
     answer
 }
 
-/// Asks for a yes; anything else aborts the command.
+/// Prompts for confirmation and aborts the command unless the answer is yes.
 pub fn confirm(question: &str) -> Outcome {
     if yes(question)? { Ok(()) } else { Err(Stop::Aborted) }
 }
 
-/// Asks for a yes; anything else ends the command with `declined`, Patroni's words for it.
+/// Prompts for confirmation. Unless the answer is yes, the command fails with `declined`, Patroni's
+/// message for that case.
 pub fn agree(question: &str, declined: &str) -> Outcome {
     if yes(question)? { Ok(()) } else { Err(Stop::Error(declined.to_owned())) }
 }
 
-/// Asks until the answer is yes or no; an empty answer is no.
+/// Prompts until the answer is yes or no. An empty answer means no.
 pub fn yes(question: &str) -> Outcome<bool> {
     loop {
         match read(&format!("{question} [y/N]: "))?.to_lowercase().as_str() {

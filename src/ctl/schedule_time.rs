@@ -1,12 +1,13 @@
-//! The time of a scheduled change as an operator types it: `now`, or a time, local without an
-//! offset.
+//! Parses the time that an operator gives for a scheduled change: `now` or a timestamp. A timestamp
+//! without an offset is in local time.
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp, Zoned};
 
 use super::{Outcome, prompt};
 use surus_pure::patroni::admin::schedule::{isoformat, read};
 
-/// The given time as ISO 8601 with an offset, asked for when it is missing; `None` is now.
+/// Returns the given time as ISO 8601 with an offset, prompting for it if it is missing. `None`
+/// means now.
 pub fn given_or_asked(given: Option<&str>, action: &str, force: bool) -> Outcome<Option<String>> {
     let text = match given {
         Some(text) => text.to_owned(),
@@ -23,7 +24,7 @@ pub fn given_or_asked(given: Option<&str>, action: &str, force: bool) -> Outcome
 }
 
 fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>> {
-    // Scripts hand on a variable that may be empty.
+    // Scripts may pass an empty variable.
     if text.is_empty() || text == "now" {
         return Ok(None);
     }
@@ -43,7 +44,8 @@ fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>>
         None => civil.to_zoned(zone.clone()),
     };
     let zoned = zoned.map_err(|_| wrong())?;
-    // Whether it has passed is for the members to say: patronictl prints their refusal, and ends with 0.
+    // The members check whether the time is in the past. patronictl prints their rejection and
+    // exits with 0.
     Ok(Some(isoformat(zoned.datetime(), zoned.offset())))
 }
 
@@ -51,7 +53,7 @@ fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>>
 mod tests {
     use super::*;
 
-    /// Read at noon of 2026-12-22, two hours east of Greenwich.
+    /// Parses `text` at noon on 2026-12-22 in UTC+2.
     fn at(text: &str) -> Outcome<Option<String>> {
         let now = "2026-12-22T12:00:00+02:00".parse().expect("a time");
         parse(text, &TimeZone::fixed(Offset::constant(2)), now)
@@ -64,7 +66,7 @@ mod tests {
         assert_eq!(at("11:59"), Ok(Some("2026-12-22T11:59:00+02:00".into())));
     }
 
-    /// A script looks for the time that it has given.
+    /// Scripts search the output for the exact time that they passed.
     /// Spec: SD-1.
     #[test]
     fn a_time_keeps_its_microseconds() {

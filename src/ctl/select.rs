@@ -1,4 +1,4 @@
-//! Selection of members by name and role from the answer of `/cluster`.
+//! Selects members by name and role from the `/cluster` response.
 use serde_json::Value;
 
 use super::Outcome;
@@ -13,13 +13,14 @@ use super::render::table::{self, line};
 pub struct Member {
     /// Name of the member.
     pub name: String,
-    /// Base address of its REST interface, `http://host:port`.
+    /// Base URL of the member's REST API, `http://host:port`.
     pub base: String,
-    /// Its object in `/cluster`.
+    /// The member's object in the `/cluster` response.
     pub row: Value,
 }
 
-/// The cluster's name and the body of `/cluster`; an error when another cluster was named.
+/// Returns the cluster name and the `/cluster` response, or an error if the command names a
+/// different cluster.
 pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)> {
     let body = client.cluster()?;
     let scope = client.scope(&body);
@@ -29,7 +30,8 @@ pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)>
     }
 }
 
-/// Patroni's sentence, and what was meant: a member's name alone is taken for that of the cluster.
+/// Returns Patroni's error message followed by a hint. A member name given on its own is parsed as
+/// the cluster name.
 fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {
         true => {
@@ -44,7 +46,7 @@ pub fn print(scope: &str, body: &Value) {
     line(&list::text(scope, body, Layout::default()));
 }
 
-/// All members, in the order of the listing.
+/// Returns all members in listing order.
 pub fn all(body: &Value) -> Vec<Member> {
     let rows = body["members"].as_array().into_iter().flatten();
     rows.map(|row| Member {
@@ -81,8 +83,9 @@ pub fn word(role: RoleChoice) -> &'static str {
     }
 }
 
-/// The named members, or all, that have the role. Names of none are told, and under `--strict` a failure; the others
-/// have their turn, as with patronictl.
+/// Returns the named members (all members if `names` is empty) that have the role. Unknown names
+/// are reported and are a failure under `--strict`. The remaining members are still processed, as
+/// with patronictl.
 pub fn choose(
     scope: &str,
     body: &Value,
@@ -142,7 +145,7 @@ mod tests {
         assert_eq!(chosen(&[], Some(RoleChoice::Primary)), Ok("a".into()));
     }
 
-    /// `surus ctl restart b` said that the cluster b has no members.
+    /// `surus ctl restart b` must do more than report that cluster b has no members.
     #[test]
     fn a_member_that_is_named_without_its_cluster_is_recognised() {
         let told = unknown_cluster("b", "x", &body());
@@ -151,7 +154,8 @@ mod tests {
         assert!(unknown_cluster("y", "x", &body()).ends_with("the cluster here is x"));
     }
 
-    /// It is switched over like any leader, and no restart of the replicas is meant for it.
+    /// A standby leader is switched over like any leader, and a restart of the replicas does not
+    /// include it.
     #[test]
     fn a_standby_leader_is_a_leader_and_no_primary() {
         let row = json!({"name": "a", "role": "standby_leader"});

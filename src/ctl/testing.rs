@@ -1,4 +1,4 @@
-//! A made-up member, for the tests of commands.
+//! A fake member for testing commands.
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 
-/// A client of a member that answers each request with what `answer` makes of its text: a list is that of the members,
-/// or of the events, an object the whole body; `None`: there is no answer.
+/// Returns a client connected to a fake member that passes the text of each request to `answer`. An
+/// array result is the list of members or events, an object is the complete body, and `None` sends
+/// no response.
 pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let door = format!("http://{}", listener.local_addr().expect("it listens"));
@@ -26,7 +27,7 @@ pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) ->
     Client::new(None, vec![door])
 }
 
-/// The head of a request, and its body.
+/// Reads the headers and the body of an HTTP request.
 pub fn request(stream: &mut impl Read) -> String {
     let (mut asked, mut part) = (Vec::new(), [0; 4096]);
     loop {

@@ -5,9 +5,9 @@ use super::Format;
 
 #[derive(Args, Debug)]
 pub struct Events {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Only what happened in this time: 1h, 30min, 7d
+    /// Show only events within this period, for example 1h, 30min or 7d
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
     /// Output format

@@ -6,48 +6,48 @@ use super::Format;
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Members {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,
-    /// Without one the members are shown
+    /// Subcommand; if omitted, the members are listed
     #[command(subcommand)]
     pub task: Option<MembersTask>,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum MembersTask {
-    /// Print what the file of a new node needs, with a token for it
+    /// Print the configuration settings for a new node, including a join token
     Add(AddMember),
-    /// Give a member its vote back
+    /// Make a member a Raft voter again
     Promote(NamedMember),
-    /// Take a member's vote; it stays a replica, and may lead
+    /// Make a member a non-voter; it remains a replica and can still become the leader
     Demote(NamedMember),
-    /// Remove a member that is lost for good, with its vote
+    /// Remove a permanently lost member and its vote
     Remove(RemoveMember),
-    /// Remove a lost member, and give its vote to another
+    /// Remove a lost member and transfer its vote to another member
     Replace(ReplaceMember),
-    /// Tell the others where a member is now, if they do not find it by themselves
+    /// Set a member's new Raft address, if the other members do not discover it automatically
     Move(MoveMember),
-    /// Compare the cluster's state on all members
+    /// Compare the replicated cluster state on all members
     Check,
-    /// Give members new keys, by which the others know them
+    /// Rotate the keys with which members authenticate to each other
     Rekey(RekeyMembers),
 }
 
 #[derive(Args, Debug)]
 pub struct AddMember {
-    /// It votes, and has no PostgreSQL
+    /// Add a witness: a voter without PostgreSQL
     #[arg(long, conflicts_with = "learner")]
     pub witness: bool,
-    /// It has PostgreSQL, and no vote
+    /// Add a learner: a non-voter with PostgreSQL
     #[arg(long)]
     pub learner: bool,
-    /// Time in which it has to join: seconds, or with a unit
+    /// Time within which the node must join, in seconds or with a unit
     #[arg(long, default_value = "1h")]
     pub ttl: String,
-    /// Wait until it is a member and votes
+    /// Wait until the node has joined and is a voter
     #[arg(long)]
     pub wait: bool,
 }
@@ -63,7 +63,7 @@ pub struct RekeyMembers {
     /// Names of the members
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     pub names: Vec<String>,
-    /// All members, one after the other
+    /// Rekey all members, one at a time
     #[arg(long)]
     pub all: bool,
 }
@@ -72,16 +72,17 @@ pub struct RekeyMembers {
 pub struct RemoveMember {
     /// The member's name
     pub name: String,
-    /// Succeed where there is no such member
+    /// Succeed if the member does not exist
     #[arg(long)]
     pub if_exists: bool,
-    /// Also if it answers: for a node in other hands, which you cannot stop
+    /// Remove the member even if it is reachable; use this for a node that you do not control and
+    /// cannot stop
     #[arg(long)]
     pub even_if_alive: bool,
-    /// Only say whether it may be removed
+    /// Only report whether the member can be removed
     #[arg(long)]
     pub dry_run: bool,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
@@ -90,10 +91,10 @@ pub struct RemoveMember {
 pub struct ReplaceMember {
     /// The lost member's name
     pub name: String,
-    /// The member that gets its vote
+    /// The member that receives the vote
     #[arg(long, value_name = "NAME")]
     pub with: String,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
@@ -102,22 +103,22 @@ pub struct ReplaceMember {
 pub struct MoveMember {
     /// The member's name
     pub name: String,
-    /// Its new Raft address
+    /// The member's new Raft address
     #[arg(value_name = "HOST:PORT")]
     pub address: String,
 }
 
 #[derive(Args, Debug)]
 pub struct Arbiter {
-    /// Without one it is shown
+    /// Subcommand; if omitted, the arbiter is shown
     #[command(subcommand)]
     pub task: Option<ArbiterTask>,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum ArbiterTask {
-    /// Show where it is, and why
+    /// Show which member is the arbiter and why
     Show,
-    /// Hand its part over to another voter
+    /// Transfer the arbiter role to another voter
     Move(NamedMember),
 }

@@ -3,26 +3,26 @@ use clap::Args;
 
 #[derive(Args, Debug)]
 pub struct Pause {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Wait until all members have followed
+    /// Wait until all members have applied the pause
     #[arg(long)]
     pub wait: bool,
 }
 
 #[derive(Args, Debug)]
 pub struct Resume {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Wait until all members have followed
+    /// Wait until all members have resumed
     #[arg(long)]
     pub wait: bool,
-    /// You have made sure that PostgreSQL does not run on the leader of this name, which does not answer: another
-    /// one is chosen
+    /// Confirm that you have verified that PostgreSQL is not running on this unreachable leader, so
+    /// that a new leader can be chosen
     #[arg(long, value_name = "NAME")]
     pub leader_is_down: Option<String>,
-    /// The member of this name runs as a second primary: stop it, and keep aside what was committed there alone; once
-    /// for each such member
+    /// Stop this member, which is running as a second primary, and preserve the data that was
+    /// committed only there; repeat the option for each such member
     #[arg(long, value_name = "NAME")]
     pub demote: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The arguments of `query`.
+//! Arguments of `query`.
 use std::path::PathBuf;
 
 use clap::Args;
@@ -7,36 +7,36 @@ use super::{Format, RoleChoice, Watch};
 
 #[derive(Args, Debug)]
 pub struct Query {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// The statement
+    /// SQL statement to run
     #[arg(short, long, value_name = "SQL")]
     pub command: Option<String>,
-    /// A file with the statement, - for standard input
+    /// File that contains the SQL statement (- for standard input)
     #[arg(short, long)]
     pub file: Option<PathBuf>,
-    /// Only on a member of this role; default: the leader
+    /// Run on a member with this role; default: the leader
     #[arg(short, long, value_enum)]
     pub role: Option<RoleChoice>,
-    /// On this member
+    /// Run on this member
     #[arg(short, long)]
     pub member: Option<String>,
-    /// Role to log in as; default: PGUSER, or your own name
+    /// Database user to connect as; default: PGUSER, or your OS user name
     #[arg(short = 'U', long)]
     pub username: Option<String>,
-    /// Ask for the password; default: PGPASSWORD, or ~/.pgpass
+    /// Prompt for the password; default: PGPASSWORD or ~/.pgpass
     #[arg(long)]
     pub password: bool,
-    /// Database; default: PGDATABASE, or the name of the role
+    /// Database to connect to; default: PGDATABASE, or the user name
     #[arg(short, long)]
     pub dbname: Option<String>,
     /// Output format
     #[arg(long, value_enum, default_value = "tsv")]
     pub format: Format,
-    /// Between two columns of tsv
+    /// Column delimiter for tsv output
     #[arg(long, default_value = "\t")]
     pub delimiter: String,
-    /// Repetition of the output
+    /// Refresh options
     #[command(flatten)]
     pub watch: Watch,
 }

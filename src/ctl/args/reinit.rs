@@ -3,29 +3,29 @@ use clap::Args;
 
 #[derive(Args, Debug)]
 pub struct Reinit {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// Names of the members to rebuild
     pub members: Vec<String>,
-    /// Ask nothing, and cancel what is running
+    /// Do not ask for confirmation, and cancel any running operation
     #[arg(long)]
     pub force: bool,
-    /// Copy from the leader
+    /// Take the base backup from the leader
     #[arg(long)]
     pub from_leader: bool,
-    /// Only by this one of the member's create_replica_methods
+    /// Use only this method from the member's create_replica_methods
     #[arg(long)]
     pub method: Option<String>,
-    /// Only from this member
+    /// Use only this member as the source
     #[arg(long, value_name = "MEMBER")]
     pub source: Option<String>,
-    /// Leave the data where it is, for a method that only brings what differs
+    /// Keep the existing data directory, for a method that transfers only the differences
     #[arg(long)]
     pub keep_data: bool,
-    /// Call off a reinitialize that is under way
+    /// Cancel a reinitialization that is in progress
     #[arg(long, conflicts_with_all = ["from_leader", "method", "source", "keep_data", "wait"])]
     pub cancel: bool,
-    /// Wait until the build has ended
+    /// Wait until the reinitialization has finished
     #[arg(long)]
     pub wait: bool,
 }

@@ -1,18 +1,18 @@
-//! Arguments of the commands for some members of a cluster: `restart`, `reload` and `flush`.
+//! Arguments of the commands that act on selected members: `restart`, `reload` and `flush`.
 use clap::Args;
 
 use super::RoleChoice;
 
 #[derive(Args, Debug)]
 pub struct Chosen {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Names of members; default: all
+    /// Member names; default: all members
     pub members: Vec<String>,
-    /// Only members of this role
+    /// Select only members with this role
     #[arg(short, long, value_enum)]
     pub role: Option<RoleChoice>,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
@@ -22,19 +22,19 @@ pub struct Restart {
     /// The members to restart
     #[command(flatten)]
     pub chosen: Chosen,
-    /// Only one of the members
+    /// Restart only one of the selected members
     #[arg(long)]
     pub any: bool,
-    /// Time of the start: ISO 8601, a time of today such as 23:30, or `now`
+    /// When to restart: an ISO 8601 timestamp, a time today such as 23:30, or `now`
     #[arg(long)]
     pub scheduled: Option<String>,
-    /// Only where PostgreSQL is older than this
+    /// Restart only if the PostgreSQL version is older than this
     #[arg(long)]
     pub pg_version: Option<String>,
-    /// Only where a restart is pending
+    /// Restart only if a restart is pending
     #[arg(long)]
     pub pending: bool,
-    /// Longest time for the start: seconds, or with a unit
+    /// Timeout for PostgreSQL to start, in seconds or with a unit
     #[arg(long)]
     pub timeout: Option<String>,
 }
@@ -48,15 +48,15 @@ pub struct Reload {
 
 #[derive(Args, Debug)]
 pub struct Flush {
-    /// Name of the cluster
+    /// Cluster name
     pub cluster: String,
-    /// Members, then `restart` or `switchover`
+    /// Member names, followed by `restart` or `switchover`
     #[arg(required = true)]
     pub words: Vec<String>,
-    /// Only members of this role
+    /// Select only members with this role
     #[arg(short, long, value_enum)]
     pub role: Option<RoleChoice>,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }

@@ -1,45 +1,45 @@
-//! Arguments of the commands that exchange two sites.
+//! Arguments of `promote-cluster` and `demote-cluster`, which swap the roles of two sites.
 use clap::Args;
 
 #[derive(Args, Debug)]
 pub struct PromoteCluster {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Token that the other site's demote-cluster printed: promote only after all WAL up to it is
-    /// replayed
+    /// Token printed by demote-cluster at the other site; promotion waits until all WAL up to the
+    /// token's position is replayed
     #[arg(long)]
     pub token: Option<String>,
-    /// Promote although the remote accepts writes, or may
+    /// Promote even if the remote primary accepts, or might accept, writes
     #[arg(long)]
     pub even_if_remote_writes: bool,
-    /// Longest wait for the outcome: seconds, or with a unit
+    /// How long to wait for the result, in seconds or with a unit
     #[arg(long, default_value = "60")]
     pub timeout: String,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Args, Debug)]
 pub struct DemoteCluster {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
-    /// Host to follow, or several separated by commas
+    /// Host to replicate from, or a comma-separated list of hosts
     #[arg(long)]
     pub host: Option<String>,
-    /// Port of the hosts to follow
+    /// Port of the hosts to replicate from
     #[arg(long)]
     pub port: Option<u16>,
     /// Command that fetches WAL from an archive
     #[arg(long)]
     pub restore_command: Option<String>,
-    /// The slot on the remote; created there if it is missing
+    /// Replication slot on the remote primary; created if it does not exist
     #[arg(long)]
     pub primary_slot_name: Option<String>,
-    /// Longest wait for the outcome: seconds, or with a unit
+    /// How long to wait for the result, in seconds or with a unit
     #[arg(long, default_value = "60")]
     pub timeout: String,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }

@@ -3,7 +3,7 @@ use clap::Args;
 
 #[derive(Args, Debug)]
 pub struct Switchover {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// The current leader
     #[arg(long, visible_alias = "primary", alias = "master")]
@@ -11,25 +11,26 @@ pub struct Switchover {
     /// Member to promote
     #[arg(long)]
     pub candidate: Option<String>,
-    /// Time of the start: ISO 8601, a time of today such as 23:30, or `now`
+    /// When to switch over: an ISO 8601 timestamp, a time today such as 23:30, or `now`
     #[arg(long)]
     pub scheduled: Option<String>,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Args, Debug)]
 pub struct Failover {
-    /// Name of the cluster; default: the configuration's scope
+    /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
     /// Member to promote
     #[arg(long)]
     pub candidate: Option<String>,
-    /// In a pause: you have made sure that PostgreSQL does not run on the leader of this name, which does not answer
+    /// In maintenance mode, confirm that you have verified that PostgreSQL is not running on this
+    /// unreachable leader
     #[arg(long, value_name = "NAME")]
     pub leader_is_down: Option<String>,
-    /// Ask nothing
+    /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
 }

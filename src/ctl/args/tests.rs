@@ -1,4 +1,4 @@
-//! The command line as Patroni's users write it.
+//! Tests that command lines written for patronictl are parsed correctly.
 use clap::CommandFactory;
 
 use super::*;
@@ -8,7 +8,7 @@ fn every_command_is_consistent() {
     Arguments::command().debug_assert();
 }
 
-/// Wrappers put their own options before the user's.
+/// Wrapper scripts put their own options before the user's options.
 /// Spec: CL-12.
 #[test]
 fn the_last_of_an_option_that_is_given_twice_counts() {
@@ -24,7 +24,7 @@ fn the_last_of_an_option_that_is_given_twice_counts() {
     assert!(matches!(edit, Task::EditConfig(e) if (e.set.len(), e.pg.len()) == (2, 2)));
 }
 
-/// A command that is copied from a document in an emergency must not end in a usage message.
+/// A command copied from the documentation in an emergency must not fail with a usage error.
 #[test]
 fn commands_in_the_documents_are_understood() {
     let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -43,7 +43,7 @@ fn commands_in_the_documents_are_understood() {
             let command = command.split(['`', '\n']).next().unwrap_or_default();
             let words = shlex::split(command.split(" # ").next().unwrap_or_default());
             let words = words.unwrap_or_else(|| panic!("{page}: quotes of: {command}"));
-            // The program alone, with the way to its file.
+            // Skip the bare program name with only the configuration file option.
             if words == ["-c", "FILE"] {
                 continue;
             }
@@ -57,7 +57,7 @@ fn commands_in_the_documents_are_understood() {
     assert!(tried > 40, "only {tried} were found");
 }
 
-/// `query -w inf` ended with a panic.
+/// An unbounded interval such as `query -w inf` must not cause a panic.
 #[test]
 fn an_output_is_repeated_at_least_once_a_day() {
     let every = |watch, watch_two| Watch { watch, watch_two }.every().map(|pause| pause.as_secs());

@@ -5,30 +5,31 @@ use super::Format;
 
 #[derive(Args, Debug)]
 pub struct Token {
-    /// What to do
+    /// The token command to run
     #[command(subcommand)]
     pub task: TokenTask,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum TokenTask {
-    /// Print a new token, for `raft.token` in the file of a node that is to join
+    /// Create and print a token to set as `raft.token` in the configuration file of a joining node
     New(NewToken),
-    /// Show the tokens of the cluster; their secrets are not kept
+    /// List the cluster's join tokens; their secrets are not stored
     List(ListTokens),
-    /// Take a token back
+    /// Revoke a token
     Revoke(RevokeToken),
 }
 
 #[derive(Args, Debug)]
 pub struct NewToken {
-    /// The nodes that it lets in: a learner has PostgreSQL and no vote, a witness a vote and no PostgreSQL
+    /// Role of the nodes that the token admits: a learner runs PostgreSQL but does not vote; a
+    /// witness votes but does not run PostgreSQL
     #[arg(long, value_enum, default_value_t)]
     pub role: JoinRole,
-    /// Time until it ends: seconds, or with a unit
+    /// Time until the token expires, in seconds or with a unit
     #[arg(long, default_value = "1h")]
     pub ttl: String,
-    /// Number of nodes that it lets in
+    /// Number of nodes that the token admits
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub uses: u32,
 }
@@ -51,6 +52,6 @@ pub struct ListTokens {
 
 #[derive(Args, Debug)]
 pub struct RevokeToken {
-    /// As `token list` shows it
+    /// Token ID, as shown by `token list`
     pub id: String,
 }

@@ -3,15 +3,15 @@ use clap::{Args, Subcommand};
 
 #[derive(Args, Debug)]
 pub struct Upgrade {
-    /// Without one the state of the upgrade is shown
+    /// Subcommand; if omitted, the upgrade status is shown
     #[command(subcommand)]
     pub task: Option<UpgradeTask>,
 }
 
 #[derive(Clone, Copy, Subcommand, Debug, PartialEq, Eq)]
 pub enum UpgradeTask {
-    /// Show the version of each member, and whether one can still go back
+    /// Show the version of each member and whether a downgrade is still possible
     Status,
-    /// Use what the new version brings at once: no member can go back any more
+    /// Enable the features of the new version immediately; afterwards no member can be downgraded
     Finalize,
 }

@@ -1,5 +1,5 @@
-//! `bootstrap plan`: shows the programs, files and space of the creation of a cluster. Runs
-//! nothing.
+//! `bootstrap plan`: shows the commands, files and disk space that bootstrapping a cluster would
+//! use, without running anything.
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
@@ -23,7 +23,7 @@ use surus_pure::postgres::guc::settings::conf_settings;
 use surus_pure::problem::Problem;
 
 const MIB: u64 = 1 << 20;
-/// An empty cluster with its first WAL, and room for a few segments more.
+/// Disk space for an empty cluster, its initial WAL and a few more segments.
 const INITDB_MIB: u64 = 100;
 
 /// Characters, besides letters and digits, that need no quotes in a shell.
@@ -31,11 +31,12 @@ const PLAIN: &str = "-_=/.:,@%+";
 
 #[derive(Subcommand)]
 pub enum BootstrapCommand {
-    /// Show what would run, in which order, with which arguments; nothing is run or changed.
+    /// Show the commands that bootstrap would run, in order and with their arguments; nothing is
+    /// run or changed.
     Plan { config: PathBuf },
 }
 
-/// Prints the plan; returns the exit code.
+/// Prints the plan and returns the exit code.
 pub fn run(command: &BootstrapCommand) -> i32 {
     let BootstrapCommand::Plan { config } = command;
     match load_file(config) {
@@ -87,7 +88,7 @@ fn limit(key: &str, seconds: Option<u64>) -> String {
     }
 }
 
-/// The words quoted for a shell, secrets hidden.
+/// Formats the arguments with shell quoting and with secrets redacted.
 fn argv(words: &[String]) -> String {
     let quoted = words.iter().map(|word| {
         let word = redacted_text(word);
@@ -97,7 +98,7 @@ fn argv(words: &[String]) -> String {
         }
         shlex::try_quote(&word).map_or_else(|_| word.clone(), |text| text.into_owned())
     });
-    // Once more: a secret may be the word behind its option.
+    // Redact the joined line too, because a secret may be the argument that follows its option.
     format!("  argv: {}", redacted_text(&quoted.collect::<Vec<_>>().join(" ")))
 }
 
@@ -169,7 +170,7 @@ fn afterwards(own: &Postgresql, bootstrap: &Bootstrap) -> Result<Vec<String>, Pr
     Ok(lines)
 }
 
-/// The first directory of sockets that the file names, where the socket is to be used.
+/// Returns the first configured Unix socket directory, if `use_unix_socket` is set.
 fn socket_dir(own: &Postgresql) -> Option<String> {
     let named =
         own.settings.parameter("unix_socket_directories").filter(|_| own.use_unix_socket)?;
@@ -202,7 +203,7 @@ fn touched(own: &Postgresql) -> Vec<String> {
     std::iter::once(String::from("\npaths touched")).chain(rows).collect()
 }
 
-/// What lies in the place of the data directory.
+/// Describes the current state of the data directory path.
 fn found(dir: &Path) -> &'static str {
     match (dir.try_exists(), Files::of(None).is_empty(dir)) {
         (Ok(false), _) => "is absent and would be made",
@@ -223,7 +224,7 @@ fn space(own: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
     vec![String::from("\nspace"), format!("  needed: {needed}"), format!("  free: {free}")]
 }
 
-/// Free MiB on the disk of the directory, also where that is absent yet.
+/// Returns the free space in MiB on the file system of `dir`, which does not have to exist yet.
 fn free_mib(dir: &Path) -> Option<u64> {
     let there = dir.ancestors().find(|dir| dir.exists())?;
     let fs = rustix::fs::statvfs(there).ok()?;
@@ -234,7 +235,7 @@ fn free_mib(dir: &Path) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Plans are shown to others.
+    /// Plans are shared with other people.
     #[test]
     fn a_secret_behind_its_option_is_hidden() {
         let words = ["get", "--token", "geheim", "--repo=a b", "-u", "joe:geheim"];
@@ -242,7 +243,7 @@ mod tests {
         assert_eq!(shown, "  argv: get --token <secret> '--repo=a b' -u joe:<secret>");
     }
 
-    /// The operator would go on, and find the data of a disk that was not mounted right.
+    /// Otherwise the operator would proceed and run into the data on an incorrectly mounted disk.
     #[test]
     fn a_directory_that_cannot_be_looked_at_is_not_absent() {
         let dir = tempfile::tempdir().expect("a directory");

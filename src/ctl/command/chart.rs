@@ -1,7 +1,8 @@
-//! `surus chart`: lists, checks, draws and walks statecharts, built in or from any file.
+//! `surus chart`: lists, validates, draws and steps through statecharts, either built in or read
+//! from a file.
 //!
-//! For operators and reviewers, without running a flow. Works without a daemon and without a
-//! configuration.
+//! The command lets operators and reviewers inspect a flow without running it. It needs neither a
+//! daemon nor a configuration file.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -16,9 +17,9 @@ pub use surus_pure::flow::BUILT_IN;
 /// `surus chart …`
 #[derive(Debug, Subcommand)]
 pub enum ChartCommand {
-    /// Show the charts that are built in
+    /// List the built-in charts
     List,
-    /// Say whether charts are sound, and if not, why (all built-in ones without FILES)
+    /// Validate charts and report their errors (all built-in charts if no FILES are given)
     Check {
         /// Chart files, or names of built-in charts
         files: Vec<String>,
@@ -28,13 +29,13 @@ pub enum ChartCommand {
         /// A chart file, or the name of a built-in chart
         name_or_file: String,
     },
-    /// Walk a chart by hand and show the states left and entered
+    /// Step through a chart manually and show the states exited and entered
     Step {
         /// A chart file, or the name of a built-in chart
         name_or_file: String,
         /// Event names, `done`, `error` or `after:DELAY`, in order
         events: Vec<String>,
-        /// Answer of a guard; asked for on a terminal when left out
+        /// Result of a guard; if omitted, you are prompted for it when running in a terminal
         #[arg(short, long = "guard", value_name = "NAME=yes|no")]
         guards: Vec<String>,
     },
@@ -43,8 +44,8 @@ pub enum ChartCommand {
 /// Runs the command and prints to standard output.
 ///
 /// # Errors
-/// A sentence for the operator: no such chart, an unsound one, an unknown event, a guard without
-/// an answer.
+/// Returns a message for the operator if the chart does not exist or is invalid, an event is
+/// unknown, or a guard has no value.
 pub fn run(command: ChartCommand) -> Result<()> {
     let out = &mut io::stdout().lock();
     match command {
@@ -93,7 +94,7 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The text of a built-in chart or of a file.
+/// Returns the JSON text of a built-in chart or of a chart file.
 fn read(name_or_file: &str) -> Result<String> {
     if let Some((_, json)) = BUILT_IN.iter().find(|(name, _)| *name == name_or_file) {
         return Ok((*json).to_owned());
@@ -126,7 +127,7 @@ fn sentences(file: &str, faults: &[Fault]) -> String {
     faults.iter().map(|fault| format!("{file}: {fault}\n")).collect()
 }
 
-/// `name=yes` and `name=no`, checked against the chart's guards.
+/// Parses `name=yes` and `name=no` arguments and checks the names against the chart's guards.
 fn answers(chart: &Chart, guards: &[String]) -> Result<BTreeMap<String, bool>> {
     let mut answers = BTreeMap::new();
     for given in guards {
@@ -142,7 +143,7 @@ fn answers(chart: &Chart, guards: &[String]) -> Result<BTreeMap<String, bool>> {
     Ok(answers)
 }
 
-/// Index of a word in its table, or a sentence that names the nearest.
+/// Returns the index of a name in its table, or an error that suggests the most similar name.
 fn place(words: &[Text], kind: &str, word: &str) -> Result<usize> {
     words.iter().position(|known| known == word).ok_or_else(|| {
         let near = |known: &&Text| (1000.0 * strsim::jaro_winkler(known, word)) as u32;
@@ -170,10 +171,11 @@ fn ask(guard: &str) -> Option<bool> {
     Some(line.trim().starts_with(['y', 'Y']))
 }
 
-/// Walks the chart from its initial state and passes every line of the trace to `tell`.
+/// Steps through the chart from its initial state and passes each line of the trace to `emit`.
 ///
 /// # Errors
-/// An unknown event, or a guard that neither `answers` nor `ask` answers.
+/// Returns an error for an unknown event, or for a guard whose value neither `answers` nor `ask`
+/// provides.
 pub fn walk(
     chart: &Chart,
     events: &[String],
@@ -239,7 +241,7 @@ fn unmoved(chart: &Chart, state: usize, trigger: Trigger) -> String {
     format!("in {}, {why}", row.name)
 }
 
-/// Answers guards from the command line, then from the terminal.
+/// Takes guard values from the command line, and prompts on the terminal for the missing ones.
 struct Operator<'a, A> {
     chart: &'a Chart,
     answers: BTreeMap<String, bool>,

@@ -22,7 +22,7 @@ pub fn show(client: &Client, task: &Cluster) -> Outcome {
     Ok(())
 }
 
-/// The configuration and the version under which it may be replaced.
+/// Returns the dynamic configuration and its version (ETag), which is needed to replace it.
 fn current(client: &Client, scope: &str) -> Outcome<(Value, Option<String>)> {
     let answer = client.any("/config")?;
     if answer.code != 200 {
@@ -120,7 +120,8 @@ fn mapping(text: &str) -> Outcome<Value> {
     }
 }
 
-/// Applies `a.b=value`: null or an empty value removes the key; below postgresql.parameters the rest is one name.
+/// Applies `a.b=value`. A null or empty value removes the key. Under postgresql.parameters, the
+/// rest of the path is a single parameter name.
 fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     let wrong = || format!("Invalid parameter setting {setting}");
     let (path, text) = setting.split_once('=').ok_or_else(wrong)?;
@@ -128,10 +129,11 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     let parameter = path.strip_prefix("postgresql.parameters.");
     let value = match yaml_value(text) {
         _ if text.trim().is_empty() => Value::Null,
-        // `%m [%p] ` and `"$user", public` are no YAML, and `cp %p host: %f` would be a map.
+        // `%m [%p] ` and `"$user", public` are not valid YAML, and `cp %p host: %f` would parse as
+        // a map.
         Err(_) | Ok(Value::Object(_)) if parameter.is_some() => Value::from(text),
-        // YAML drops the blank behind a log_line_prefix, and what follows ` #` in a command. PostgreSQL wants
-        // neither behind other values.
+        // YAML drops the trailing space of a log_line_prefix and everything after ` #` in a
+        // command. For other values, PostgreSQL accepts neither.
         Ok(Value::String(_) | Value::Null) if parameter.is_some() && is_plain(text) => {
             Value::from(text.trim_start())
         }
@@ -148,20 +150,21 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     if let Some(name) = parameter
         && let Some(Value::Object(all)) = config.pointer_mut("/postgresql/parameters")
     {
-        // PostgreSQL takes its name in any case, and would read both.
+        // Parameter names are case-insensitive, so PostgreSQL would read both spellings.
         all.retain(|other, _| other == name || !other.eq_ignore_ascii_case(name));
     }
     put(config, &keys, value);
     Ok(())
 }
 
-/// True for a text with PostgreSQL's placeholders (`%m`), and without YAML's quotes or type (`!!str 1`).
+/// Returns true if the text contains a PostgreSQL placeholder (`%m`) and has no YAML quotes or type
+/// tag (`!!str 1`).
 fn is_plain(text: &str) -> bool {
     let text = text.trim_start();
     text.contains('%') && !text.starts_with(['\'', '"']) && !text.starts_with("!!")
 }
 
-/// Sets or removes; an object that became empty goes with its last key.
+/// Sets or removes a key. An object is removed together with its last key.
 fn put(config: &mut Value, keys: &[&str], value: Value) {
     let Some((key, rest)) = keys.split_first() else {
         *config = value;
@@ -183,7 +186,8 @@ fn put(config: &mut Value, keys: &[&str], value: Value) {
     }
 }
 
-/// Opens an editor on the configuration. One that EDITOR names needs no terminal: it may be a script.
+/// Opens the configuration in an editor. An editor set in EDITOR does not require a terminal,
+/// because it may be a script.
 fn edited(before: &Value) -> Outcome<Value> {
     if named_editor().is_none() && !io::stdin().is_terminal() {
         return Err("No terminal to edit in: use -s, -p, --apply or --replace, or name a program \
@@ -192,7 +196,7 @@ fn edited(before: &Value) -> Outcome<Value> {
     }
     let path = env::temp_dir().join(format!("surus-config-{}.yaml", std::process::id()));
     let failed = |error: io::Error| format!("{}: {error}", path.display());
-    // Never through another account's file or link of the same name.
+    // Never write through another OS user's file or symlink with the same name.
     let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     opened.and_then(|mut file| file.write_all(text(before).as_bytes())).map_err(failed)?;
     let after = open_editor(&path).and_then(|()| {
@@ -207,7 +211,8 @@ fn named_editor() -> Option<String> {
     env::var("EDITOR").ok().filter(|editor| !editor.trim().is_empty())
 }
 
-/// The programs to try. One that EDITOR names is the only one: in a playbook the next would wait for ever.
+/// Returns the editors to try. If EDITOR is set there is no fallback, because an interactive editor
+/// would block a playbook forever.
 fn editors(named: Option<String>) -> Vec<String> {
     named.map_or_else(|| vec!["editor".to_owned(), "vi".to_owned()], |named| vec![named])
 }
@@ -257,7 +262,7 @@ mod tests {
         assert_eq!(after(&["WORK_MEM=null"], "postgresql.parameters."), json!({"ttl": 30}));
     }
 
-    /// A number that begins with a zero is octal for PostgreSQL: it was read as decimal, and stored so.
+    /// PostgreSQL reads a number with a leading zero as octal, so it must not be stored as decimal.
     #[test]
     fn numbers_keep_how_they_were_written() {
         let pg = "postgresql.parameters.";
@@ -268,7 +273,7 @@ mod tests {
         assert_eq!(after(&["hot_standby=on"], pg)["postgresql"]["parameters"]["hot_standby"], true);
     }
 
-    /// The shell has taken its quotes away already.
+    /// The shell has already removed the quotes.
     #[test]
     fn a_parameter_that_is_no_yaml_is_taken_as_written() {
         let taken = |text: &str| {
@@ -279,7 +284,7 @@ mod tests {
             assert_eq!(taken(text), text);
         }
         assert_eq!([" ddl", "'%m '", "64"].map(taken), [json!("ddl"), json!("%m "), json!(64)]);
-        // PostgreSQL takes neither of them with what YAML leaves out.
+        // PostgreSQL would reject both values if they kept the text that YAML drops.
         assert_eq!(["logical ", "1GB # half"].map(taken), ["logical", "1GB"]);
         let refused = set(&mut json!({}), "slots=*", "").expect_err("it is no parameter");
         assert_eq!(refused, "slots is given what is not YAML: put it in quotes".into());

@@ -1,4 +1,4 @@
-//! `doctor`: what every member finds to be at risk, in one list.
+//! `doctor`: collects the findings of all members into one list.
 pub(crate) mod balancers;
 pub(crate) mod untried_methods;
 
@@ -14,10 +14,10 @@ use crate::ctl::{Outcome, Stop, select};
 use surus_pure::doctor::{Finding, Severity};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Exit codes as Nagios reads them.
+/// The Nagios exit code for an unknown status.
 const UNKNOWN: i32 = 3;
 
-/// Clocks that differ by more, in ms, are told.
+/// Clock skew, in ms, above which a finding is reported.
 const CLOCKS_APART_MAX: i64 = 3_000;
 
 const COLUMNS: [Column; 5] = [
@@ -50,7 +50,7 @@ pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
     }
 }
 
-/// The findings of all members: what several of them say is listed once.
+/// Returns the findings of all members. A finding that several members report is listed once.
 fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     let (scope, body) = select::cluster(client, cluster)?;
     let (mut found, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
@@ -81,7 +81,8 @@ fn of_answer(answer: &Value) -> Result<Vec<Finding>, Problem> {
     serde_json::from_value(answer["findings"].clone()).context("its findings cannot be read")
 }
 
-/// A member that cannot be asked is not a healthy one.
+/// Returns the finding for a member that could not be queried. Such a member must not be reported
+/// as healthy.
 fn unasked(member: &str, error: &str) -> Finding {
     let remedy = "what the reason says; if nothing answers, start its daemon, or mend the way to \
                   restapi.connect_address";
@@ -94,15 +95,16 @@ fn unasked(member: &str, error: &str) -> Finding {
     }
 }
 
-/// A member's wall clock against the one here.
+/// The offset of a member's wall clock from the local clock.
 struct Clock {
     name: String,
-    /// It is ahead by so many ms at least, and at most: the answer was under way. Negative: it is behind.
+    /// Lower and upper bound of the offset in ms; the request's round trip makes it uncertain.
+    /// Negative values mean that the member's clock is behind.
     ahead_ms: [i64; 2],
 }
 
 impl Clock {
-    /// `None`: the member's version does not tell its time.
+    /// Returns `None` if the member's version does not report its time.
     fn of(name: &str, answer: &Value, [asked, answered]: [Timestamp; 2]) -> Option<Clock> {
         let wall: Timestamp = answer["wall"].as_str()?.parse().ok()?;
         let ahead_ms = [answered, asked].map(|at| wall.as_millisecond() - at.as_millisecond());
@@ -110,7 +112,8 @@ impl Clock {
     }
 }
 
-/// The two clocks that are the furthest apart for sure. They decide nothing among the members.
+/// Reports the two clocks with the largest certain skew. Wall clocks do not affect decisions
+/// between members.
 fn clocks_apart(clocks: &[Clock]) -> Option<Finding> {
     let first = clocks.iter().max_by_key(|clock| clock.ahead_ms[0])?;
     let last = clocks.iter().min_by_key(|clock| clock.ahead_ms[1])?;
@@ -139,7 +142,8 @@ fn merged(mut found: Vec<Finding>) -> Vec<Finding> {
     found
 }
 
-/// A member can have several findings of one rule: they differ in what they name, not in figures.
+/// Returns the slot name in a slot finding. One rule can produce several findings for a member,
+/// which are distinguished by slot name and not by their numbers.
 fn slot_of(finding: &Finding) -> Option<String> {
     let named = finding.id.starts_with("slot_");
     named.then(|| finding.sentence.split_whitespace().nth(3).unwrap_or_default().to_owned())
@@ -168,7 +172,8 @@ fn about(finding: &Finding) -> String {
     }
 }
 
-/// What is only worth knowing, as any host has some of it, is counted unless `all` is asked for.
+/// Formats the findings as text. Every host has some informational findings, so they are only
+/// counted unless `all` is set.
 fn text(found: &[Finding], all: bool) -> String {
     let is_listed = |one: &&Finding| all || one.severity < Severity::Info;
     let mut lines: Vec<String> = found.iter().filter(is_listed).map(listed).collect();
@@ -247,7 +252,7 @@ mod tests {
         );
     }
 
-    /// Those of another version may have another form.
+    /// Another version may use a different format for its findings.
     #[test]
     fn findings_that_cannot_be_read_are_an_error() {
         let read = |findings: Value| of_answer(&json!({ "findings": findings })).ok();
@@ -255,7 +260,7 @@ mod tests {
         assert_eq!(read(json!([{"severity": "grave"}])), None);
     }
 
-    /// An answer that took long says little about a clock.
+    /// A slow response gives only a loose bound on the clock offset.
     #[test]
     fn clocks_are_told_that_are_apart_for_sure() {
         let at = |second: i64| Timestamp::from_second(1_800_000_000 + second).expect("a time");
@@ -275,7 +280,7 @@ mod tests {
         assert!(Clock::of("old", &json!({}), [at(0), at(0)]).is_none() && told(&[]).is_none());
     }
 
-    /// Hardly any host is without.
+    /// Almost every host has informational findings.
     /// Spec: CON-18.
     #[test]
     fn what_is_only_worth_knowing_is_no_alarm() {

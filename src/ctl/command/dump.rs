@@ -1,4 +1,5 @@
-//! `surus dump`: the state of a running daemon, or of a stopped one from its files.
+//! `surus dump`: prints the state of a running daemon, or reads the state of a stopped daemon from
+//! its files.
 use std::ffi::OsString;
 use std::iter;
 use std::path::PathBuf;
@@ -14,22 +15,22 @@ use surus_pure::dump::SCHEMA;
 use surus_pure::dump::text::text;
 use surus_pure::patroni::format::python_json::dumps;
 
-/// Print everything a node knows
+/// Print the complete state of a node
 #[derive(Parser, Debug)]
 #[command(disable_version_flag = true)]
 struct Arguments {
     /// The node's configuration file
     #[arg(short = 'c', long = "config-file", value_name = "FILE")]
     config: PathBuf,
-    /// Print JSON of a stable shape
+    /// Print JSON with a stable schema
     #[arg(long)]
     json: bool,
-    /// Dump every member that answers
+    /// Dump every reachable member
     #[arg(long)]
     all: bool,
 }
 
-/// Runs `surus dump`; `args` are the words after it. Returns the exit code.
+/// Runs `surus dump` with the arguments that follow the subcommand, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
     let words = iter::once(OsString::from("surus dump")).chain(args);
     let arguments = match Arguments::try_parse_from(words) {
@@ -53,7 +54,8 @@ fn perform(arguments: &Arguments) -> Outcome {
     Ok(())
 }
 
-/// Gets the dump from the daemon if it answers, else from its state directory.
+/// Returns the local node's dump, from the daemon if it responds and otherwise from its state
+/// directory.
 fn own(client: &Client) -> Outcome<Value> {
     let config = client.config.as_ref().ok_or("no configuration")?;
     let mut silence = Vec::new();
@@ -70,7 +72,7 @@ fn own(client: &Client) -> Outcome<Value> {
 }
 
 fn print_all(client: &Client, as_json: bool) -> Outcome {
-    // Tells the certificates by which the others are known.
+    // This request provides the certificates that identify the other members.
     client.cluster().ok();
     let mut dumps_found = Vec::new();
     let mut unreachable = Map::new();

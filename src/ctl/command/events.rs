@@ -1,4 +1,4 @@
-//! `events`: what operators asked for and what came of it, leaders, and members that came and went.
+//! `events`: lists operator requests with their outcomes, leader changes and membership changes.
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -17,7 +17,8 @@ const COLUMNS: [Column; 6] = [
     Column::left("member").headed("Member"),
     Column::left("outcome").headed("Outcome"),
 ];
-/// Programs look a request up by the `X-Surus-Request` of its answer; for people it makes the table too wide.
+/// The request ID, which programs match against the `X-Surus-Request` response header. The pretty
+/// format omits it because the table would be too wide.
 const REQUEST: Column = Column::left("request");
 
 pub fn events(client: &Client, task: &Events) -> Outcome {
@@ -34,14 +35,14 @@ pub fn events(client: &Client, task: &Events) -> Outcome {
     Ok(())
 }
 
-/// The time that is so long ago.
+/// Returns the timestamp that is the duration `since` before `now`.
 fn begin(since: &str, now: Timestamp) -> Outcome<Timestamp> {
     let ago = units::milliseconds(since).filter(|ms| *ms >= 0).map(SignedDuration::from_millis);
     let begin = ago.and_then(|ago| now.checked_sub(ago).ok());
     begin.ok_or_else(|| format!("--since {since} is not a time such as 1h, 30min or 7d").into())
 }
 
-/// The code and the sentence of an answer are one column.
+/// Converts an event to a row, combining the response code and message into one column.
 fn row(event: &Value) -> Option<Row> {
     let mut row = event.as_object()?.clone();
     let answer = row.get("answer").and_then(Value::as_str).unwrap_or_default();

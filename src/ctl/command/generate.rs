@@ -1,4 +1,5 @@
-//! `patroni --generate-config`: a configuration from a PostgreSQL that runs without a manager.
+//! `patroni --generate-config`: generates a configuration from a running PostgreSQL server that is
+//! not yet managed.
 use std::env;
 use std::path::Path;
 
@@ -23,7 +24,7 @@ const SERVER: &str = "SELECT json_build_object(
         FROM pg_catalog.pg_settings
         WHERE source IN ('configuration file', 'command line') AND setting IS DISTINCT FROM boot_val))";
 
-/// Settings of one node's files and place.
+/// Parameters that describe one node's file locations and are therefore not cluster-wide.
 const OF_THE_NODE: [&str; 6] = [
     "config_file",
     "data_directory",
@@ -33,15 +34,17 @@ const OF_THE_NODE: [&str; 6] = [
     "unix_socket_directories",
 ];
 
-/// Asks the server at `dsn` (libpq's defaults without one) and returns the text of the file.
+/// Queries the server at `dsn` (or libpq's defaults if it is empty) and returns the generated
+/// configuration file.
 ///
 /// # Errors
-/// It does not answer, or the user is no superuser.
+/// Returns an error if the server does not respond or the user is not a superuser.
 pub fn generate(dsn: &str) -> Result<String, Problem> {
     let to = connection(dsn)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let asked = runtime.context("no runtime")?.block_on(async {
-        // What Surus sets for its own sessions would hide the settings of the files.
+        // The settings that Surus applies to its internal sessions would mask the values from the
+        // configuration files.
         let session = Session::open_for_user(&to, "Surus configuration").await?;
         session.run("SET search_path = pg_catalog, pg_temp").await?;
         session.value(SERVER).await
@@ -114,14 +117,15 @@ fn configuration(server: &Value, to: &Connection) -> Value {
     made
 }
 
-/// The lines of pg_hba.conf that say something.
+/// Returns the lines of pg_hba.conf that are neither blank nor comments.
 fn rules(text: &str) -> Vec<String> {
     let said =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     said.map(str::to_owned).collect()
 }
 
-/// True when Surus, which uses TCP by default, would be shut out of its own server.
+/// Returns true if the rules admit `user` over the Unix socket but not over TCP, which Surus uses
+/// by default.
 fn lets_in_by_socket_only(rules: &[String], user: &str) -> bool {
     let refuses =
         |way: Way| refusal(rules, &Login { way, database: Some("postgres"), user }).is_some();
@@ -146,7 +150,8 @@ mod tests {
         assert!(!uses_socket("host all app 10.0.0.0/8 md5"), "nobody is let in");
     }
 
-    /// Debian's files lie below /etc, and pg_ident.conf would count no more.
+    /// Debian keeps the configuration files under /etc. Without `config_dir`, its pg_ident.conf
+    /// would no longer apply.
     #[test]
     fn files_that_lie_elsewhere_stay_there() {
         let place = |file: &str| {

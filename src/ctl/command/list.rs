@@ -1,4 +1,4 @@
-//! `list` and `topology`: the members of `/cluster` as a table.
+//! `list` and `topology`: print the members from `/cluster` as a table.
 use std::thread;
 
 use jiff::Zoned;
@@ -14,7 +14,7 @@ use crate::ctl::render::tree::tree;
 
 /// Index of the first optional column.
 const ALWAYS: usize = 10;
-/// Column that patronictl does not have; shown only while a member is built.
+/// A column that patronictl does not have. It is shown only while a replica is being built.
 const BUILD: &str = "Build";
 
 const COLUMNS: [Column; 15] = [
@@ -85,21 +85,23 @@ fn once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
     Ok(())
 }
 
-/// The local time as messages carry it.
+/// Returns the local time in the format used in messages.
 pub fn now() -> String {
     Zoned::now().strftime("%Y-%m-%d %H:%M:%S.%6f").to_string()
 }
 
-/// The local time to the second, as `list --timestamp` and the rows of a failed `query` have it.
+/// Returns the local time to the second, as printed by `list --timestamp` and in the error rows of
+/// `query`.
 pub fn now_s() -> String {
     Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
-/// The whole listing of one cluster, footer included.
+/// Formats the complete listing of one cluster, including the footer.
 pub fn text(cluster: &str, body: &Value, layout: Layout) -> String {
     let mut members = body["members"].as_array().cloned().unwrap_or_default();
     if layout.format == Format::Pretty {
-        // A person wants to see who is missing; programs count the others, as with patronictl.
+        // Only the pretty format includes unreachable members. People want to see which members are
+        // missing, but programs count the listed members, as they do with patronictl.
         members.extend(body["surus"]["silent_members"].as_array().into_iter().flatten().cloned());
         members.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
     }

@@ -1,7 +1,7 @@
 //! `pause` and `resume`: maintenance mode.
 //!
-//! A pause is in force when every member that is heard has applied it, and the leader's guard has no deadline any more;
-//! it is over when that guard has one again.
+//! A pause is effective once every reachable member has applied it and the leader's guard no longer
+//! has a deadline. It is over once that guard has a deadline again.
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,12 @@ use crate::ctl::render::table::{failed, line};
 use crate::ctl::{Outcome, Stop, select};
 
 const POLL: Duration = Duration::from_millis(100);
-/// Shortest limit for all members to follow.
+/// Minimum timeout for all members to apply the change.
 const WAIT: Duration = Duration::from_secs(10);
-/// The same without `--wait`, for a line that names those who lack.
+/// The timeout without `--wait`, after which the members that have not applied the change are
+/// listed.
 const GLANCE: Duration = Duration::from_secs(1);
-/// A member that was not heard for longer is not waited for, in s.
+/// Members whose last contact is older than this many seconds are not waited for.
 const HEARD_S_MAX: u64 = 10;
 
 pub fn pause(client: &Client, task: &Pause) -> Outcome {
@@ -57,7 +58,7 @@ pub fn resume(client: &Client, task: &Resume) -> Outcome {
     if paused { follow(client, task.wait, false) } else { Ok(()) }
 }
 
-/// Patroni's words where no member can be asked, and the reason behind them.
+/// Prefixes the error with Patroni's message for the case that no member is reachable.
 fn unheard(why: Stop) -> Stop {
     match why {
         Stop::Error(why) => format!("Can not find accessible cluster member: {why}").into(),
@@ -65,14 +66,15 @@ fn unheard(why: Stop) -> Stop {
     }
 }
 
-/// The configuration, for a change that demotes these members.
+/// Returns the `/config` path with a `demote` parameter for each of the given members.
 fn config_path(demote: &[String]) -> String {
     let escaped = |name: &String| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
     let named: Vec<_> = demote.iter().map(|name| format!("demote={}", escaped(name))).collect();
     if named.is_empty() { "/config".into() } else { format!("/config?{}", named.join("&")) }
 }
 
-/// Prints the refusal of a member, which ends the command with 0, as Patroni's does.
+/// Prints a member's rejection and returns true if there was one. The command then exits with 0, as
+/// patronictl does.
 fn refused(what: &str, answer: &Response) -> bool {
     let refused = answer.code != 200;
     if refused {
@@ -104,14 +106,15 @@ fn follow(client: &Client, wait: bool, paused: bool) -> Outcome {
     Ok(())
 }
 
-/// The limit for all members to follow: a second more than their cycle takes.
+/// Returns the timeout for all members to apply the change: one second more than an HA loop
+/// iteration, and at least [`WAIT`].
 fn patience(client: &Client) -> Duration {
     let config = client.any("/config").and_then(parse).unwrap_or_default();
     WAIT.max(Duration::from_secs(cycle_s(&config) + 1))
 }
 
-/// Looks until all have followed, or for `at_most`; then returns what the last look found. One without an answer is
-/// repeated: daemons may restart meanwhile.
+/// Polls until all members have applied the change or the timeout expires. On timeout, returns the
+/// result of the last poll. Failed requests are retried because daemons may be restarting.
 fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String> {
     let begun = Instant::now();
     loop {
@@ -127,7 +130,8 @@ fn await_all(client: &Client, paused: bool, at_most: Duration) -> Option<String>
     }
 }
 
-/// The members that are heard and have not followed yet, and the leader that the end of a pause waits for.
+/// Returns the reachable members that have not applied the change yet, and the leader that a resume
+/// is waiting for.
 fn lacking(body: &Value, paused: bool) -> Vec<String> {
     let own = &body["surus"];
     let waited = own["resume_waits_for"].as_str();
@@ -145,7 +149,7 @@ mod tests {
     use super::*;
     use crate::ctl::testing;
 
-    /// The request was accepted, and its members may restart meanwhile.
+    /// The request was accepted, and members may restart while the command waits.
     #[test]
     fn a_missing_answer_ends_no_wait_for_a_pause() {
         let member = json!({"surus": {"members": {"n1": {"heard_s_ago": 0, "paused": true}}}});

@@ -1,4 +1,4 @@
-//! `query`: a statement on one member of the cluster, chosen by name or role.
+//! `query`: runs an SQL statement on one member, selected by name or role.
 mod login;
 
 use std::path::Path;
@@ -19,10 +19,10 @@ use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
 use surus_pure::config::value::scalar::python_text;
 use surus_pure::problem::Problem;
 
-/// Name of the session, as patronictl's.
+/// The session's `application_name`, the same as patronictl's.
 const APPLICATION: &str = "Patroni ctl";
 
-/// Runs the statement once, or again and again; what fails is a row, as patronictl has it.
+/// Runs the statement once or repeatedly. As in patronictl, a failure is printed as a row.
 pub fn query(client: &Client, task: &Query) -> Outcome {
     let sql = match (&task.command, &task.file) {
         (Some(_), Some(_)) => {
@@ -44,7 +44,8 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
         let row = |text: &str| line(&format!("{}{}{text}", list::now_s(), task.delimiter));
         match answer {
             Ok(Some(table)) => line(&shown(task, &table)),
-            // Patroni's driver finds it an error to ask for rows here. The statement is done.
+            // Patroni's driver reports an error when fetching from a statement that returns no
+            // rows. The statement itself has succeeded.
             Ok(None) => row("ERROR, SQLSTATE: no results to fetch"),
             Err(text) => {
                 table::note_failure();
@@ -56,7 +57,7 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
     }
 }
 
-/// The statement in this file; `-` is standard input.
+/// Reads the statement from a file, or from standard input if the path is `-`.
 fn statement(path: &Path) -> Outcome<String> {
     let read = match path.as_os_str() == "-" {
         true => io::read_to_string(io::stdin()),
@@ -65,11 +66,11 @@ fn statement(path: &Path) -> Outcome<String> {
     read.map_err(|error| format!("--file: {}: {error}", path.display()).into())
 }
 
-/// A session, and the name of its member.
+/// A member name and an open session to that member.
 type Open = (String, Session);
 
-/// The result, `None` for a statement without one; or the failure in patronictl's words. The session is `kept` for the
-/// next time unless something has failed on it.
+/// Runs the statement. Returns its result (`None` if it returns no rows) or the failure in
+/// patronictl's wording. Unless the statement fails, the session is cached for the next run.
 async fn ask(
     client: &Client,
     task: &Query,
@@ -99,8 +100,10 @@ fn state_of(problem: &Problem) -> String {
     sqlstate(&text).unwrap_or(&text).to_owned()
 }
 
-/// A session with the first member that fits, answers, and is what its role says: the one that is kept, if its member
-/// still is. Without one standard error has the reasons: patronictl's answer does not, and scripts read that.
+/// Returns a session to the first matching member that responds and whose recovery state matches
+/// its role. The cached session is reused if its member still qualifies. If no connection succeeds,
+/// the reasons go to standard error, because patronictl's output, which scripts parse, does not
+/// include them.
 async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>) -> Option<Open> {
     let role = task.role.unwrap_or(RoleChoice::Leader);
     let fits = |member: &&Member| match &task.member {
@@ -129,7 +132,7 @@ async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>
                 continue;
             }
         };
-        // A member that does not tell is not what was asked for.
+        // A member whose recovery state is unknown does not match the requested role.
         if recovers.is_none() || in_recovery(&session).await == recovers {
             return Some((member.name.clone(), session));
         }
@@ -138,14 +141,15 @@ async fn session(all: &[Member], task: &Query, login: &Login, kept: Option<Open>
     None
 }
 
-/// Takes back what the last statement has left in its session, such as a temporary table or a transaction. False: that
-/// cannot be, as its server has ended, or is silent: after the loss of its host the kernel waits for minutes.
+/// Resets the session state left by the previous statement, such as a temporary table or an open
+/// transaction. Returns false if the reset fails or times out. The timeout is needed because the
+/// kernel waits for minutes after the server's host is lost.
 async fn begins_anew(session: &Session) -> bool {
     let cleared = tokio::time::timeout(CONNECT_TIMEOUT, session.run("DISCARD ALL"));
     cleared.await.is_ok_and(|cleared| cleared.is_ok())
 }
 
-/// Is the server in recovery? `None`: it does not tell, or has ended.
+/// Returns whether the server is in recovery, or `None` if the query fails.
 async fn in_recovery(session: &Session) -> Option<bool> {
     let told = session.value("SELECT pg_catalog.pg_is_in_recovery()").await.ok()?;
     told.map(|told| told == "t")
@@ -166,7 +170,7 @@ fn shown(task: &Query, table: &Table) -> String {
             lines.map(|row| row.join(&task.delimiter)).collect::<Vec<_>>().join("\n")
         }
         Format::Pretty => {
-            // Two columns may have one name.
+            // Two columns may have the same name.
             let keys: Vec<String> = (0..table.names.len()).map(|at| at.to_string()).collect();
             let columns = keys.iter().zip(&table.names);
             let columns: Vec<_> =
@@ -183,8 +187,8 @@ fn shown(task: &Query, table: &Table) -> String {
     }
 }
 
-/// A value as Patroni's driver hands it on: a boolean, a number or JSON by its type; anything else, and one whose type is
-/// not known, is PostgreSQL's text.
+/// Converts a value as Patroni's driver does. Booleans, numbers and JSON are parsed according to
+/// their type. Values of any other or an unknown type keep PostgreSQL's text form.
 fn value(text: Option<&str>, its: Option<&Type>) -> Value {
     let Some(text) = text else { return Value::Null };
     let read: Option<Value> = match its {
@@ -221,7 +225,7 @@ mod tests {
         assert_eq!(state_of(&problem), "42P01");
     }
 
-    /// Each connection costs the server a process, and a busy one may have none left.
+    /// Each connection needs a backend process, and a busy server may have none to spare.
     /// Spec: CL-1.
     #[tokio::test]
     async fn a_repeated_statement_keeps_its_connection() {
@@ -240,13 +244,13 @@ mod tests {
         let mut kept = None;
         let mut answers = async || ask(&client, &task, &login, "SELECT false", &mut kept).await;
         assert!(answers().await.is_ok_and(|answer| answer.is_ok()));
-        port.store(1, Ordering::Relaxed); // where nothing listens
+        port.store(1, Ordering::Relaxed); // nothing listens on this port
         assert!(answers().await.is_ok_and(|answer| answer.is_ok()), "it connects anew");
         let cleared = asked.try_iter().filter(|question| question.contains("DISCARD ALL")).count();
         assert_eq!(cleared, 1, "a temporary table of the first time would be in the way");
     }
 
-    /// A statement on the leader, and its login at a server without TLS.
+    /// Returns a query for the leader and a login for a server without TLS.
     fn without_tls() -> (Query, Login) {
         let words = ["patronictl", "query", "-c", "SELECT false", "-U", "boss", "-d", "d"];
         let Ok(Task::Query(task)) = Arguments::try_parse_from(words).map(|read| read.task) else {
@@ -256,7 +260,7 @@ mod tests {
         (task, login)
     }
 
-    /// With `--watch` nothing was seen of a failover for a quarter of an hour.
+    /// Otherwise `--watch` would not notice a failover for about 15 minutes.
     #[tokio::test]
     async fn a_connection_to_a_host_that_is_gone_is_not_kept() {
         let (listener, gone) = listening().await;
@@ -309,7 +313,7 @@ mod tests {
         assert_eq!(drawn("", &Table { rows: Vec::new(), ..table }), header, "also without rows");
     }
 
-    /// A template that leaves an option empty means the default, as with libpq.
+    /// An option that a template leaves empty selects the default, as in libpq.
     #[test]
     fn an_option_that_is_empty_is_not_given() {
         let words = ["patronictl", "query", "-c", "SELECT 1", "-U", "", "-d", ""];

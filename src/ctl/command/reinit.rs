@@ -1,4 +1,4 @@
-//! `reinit`: rebuilds replicas, and with `--wait` reports the outcome.
+//! `reinit`: rebuilds replicas and, with `--wait`, reports the outcome.
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::ctl::{Outcome, prompt};
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
-/// Limit for an accepted build to begin.
+/// How long to wait for an accepted build to start.
 const BEGIN_WAIT: Duration = Duration::from_secs(30);
 
 pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
@@ -72,7 +72,8 @@ fn cancel(client: &Client, member: &Member) -> Outcome {
     }
 }
 
-/// Body of the request; options that were not given are left to the member's configuration.
+/// Builds the request body. Options that were not given are omitted, so that the member's
+/// configuration applies.
 fn request(task: &Reinit, force: bool) -> Value {
     let mut body = json!({"force": force, "from_leader": task.from_leader});
     if let Some(method) = &task.method {
@@ -118,7 +119,7 @@ fn build_of(client: &Client, member: &Member) -> Result<Value, Problem> {
     client.get(&member.base, "/replica-build").and_then(parse)
 }
 
-/// Stage of a build, judged by the machine that runs it and by PostgreSQL's state.
+/// The stage of a build, derived from its state machine and from the state of PostgreSQL.
 #[derive(Debug, PartialEq, Eq)]
 enum Stage {
     NotBegun,
@@ -127,13 +128,15 @@ enum Stage {
     Failed(String),
 }
 
-/// Number and time of the last transition: another run starts at 1 again, but later.
+/// Returns the sequence number and time of the last transition. The time is needed because sequence
+/// numbers restart at 1 in each run.
 fn last_transition(build: &Value) -> Option<(u64, u64)> {
     let last = build["machine"]["transitions"].as_array()?.last()?;
     Some((last["seq"].as_u64()?, last["at"].as_u64().unwrap_or_default()))
 }
 
-/// Judges the stage of a build; `begun`: an earlier poll has seen it run.
+/// Determines the stage of a build. The last argument is true if an earlier poll observed the build
+/// running.
 fn stage(build: &Value, before: Option<&Value>, begun: bool) -> Stage {
     let state = build["state"].as_str().unwrap_or_default();
     let machine = build["machine"]["state"].as_str().unwrap_or_default();
@@ -157,7 +160,7 @@ fn stage(build: &Value, before: Option<&Value>, begun: bool) -> Stage {
     Stage::Going
 }
 
-/// Waits for the end of one build; true when PostgreSQL runs again.
+/// Waits for one build to finish. Returns true if PostgreSQL is running again.
 fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool> {
     let bar = ProgressBar::new(0);
     bar.set_prefix(member.name.clone());
@@ -196,7 +199,7 @@ fn ended(member: &Member, stage: &Stage, asked: Instant) -> Option<bool> {
     Some(good)
 }
 
-/// Shows a bar once the total size is known, before that only text.
+/// Updates the progress display: a bar once the total size is known, and only text before that.
 fn show(bar: &ProgressBar, build: &Value) {
     let number = |key: &str| build[key].as_u64().unwrap_or_default();
     let known = number("bytes_total") > 0;

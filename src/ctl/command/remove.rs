@@ -1,7 +1,8 @@
-//! `remove`: the end of a cluster's state, one node at a time.
+//! `remove`: removes a cluster's state, one node at a time.
 //!
-//! Patroni deletes the keys of a running cluster, whose members write them again. Here every daemon is stopped first,
-//! and then this works on the state directory of the node it runs on.
+//! Patroni deletes the DCS keys of a running cluster, and its members then recreate them. In Surus,
+//! all daemons must be stopped first, and the command then operates on the state directory of the
+//! local node.
 use serde_json::{Value, json};
 
 use super::list;
@@ -29,7 +30,7 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         )
         .into());
     }
-    // Every known member must be checked, not only the one that `-d` names.
+    // Check every known member, not only the one given with `-d`.
     let client = &Client::of(config.clone());
     let scope = task.cluster.as_deref().unwrap_or(&config.scope);
     if scope != config.scope {
@@ -59,7 +60,8 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     Ok(())
 }
 
-/// Patroni's questions. Its third, for the leader's name, is about a cluster that runs.
+/// Asks Patroni's confirmation questions. The third question, for the leader's name, is omitted
+/// because it applies only to a running cluster.
 fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcome {
     if ask("Please confirm the cluster name to remove")? != scope {
         return Err("Cluster names specified do not match".into());
@@ -73,7 +75,7 @@ fn is_meant(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) -> Outcom
     Ok(())
 }
 
-/// The members that the stopped daemon's state remembers, as `/cluster` has them.
+/// Returns the members recorded in the stopped daemon's state, in the format of `/cluster`.
 fn stopped(config: &Config) -> Value {
     let cluster = offline_dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
     let members = cluster["members"].as_object().into_iter().flatten().map(|(_, member)| {

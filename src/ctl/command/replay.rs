@@ -1,4 +1,4 @@
-//! `surus replay`: steps through the recorded transitions of a node, on any machine.
+//! `surus replay`: steps through the recorded transitions of a node. It can run on any machine.
 use std::fs;
 use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
@@ -15,27 +15,27 @@ use surus_pure::replay::{Again, Outcome};
 /// `surus replay …`
 #[derive(Args, Debug)]
 pub struct ReplayArgs {
-    /// A dump (`surus dump --json`, of one node or --all), or the history of a simulated run
+    /// A dump (from `surus dump --json`, with or without --all) or the history of a simulation run
     file: PathBuf,
     /// Wait for Enter after each transition
     #[arg(long)]
     step: bool,
-    /// Only up to this number
+    /// Stop after this transition number
     #[arg(long, value_name = "SEQ")]
     until: Option<usize>,
-    /// Say where another recording goes another way
+    /// Show where another recording diverges from this one
     #[arg(long, value_name = "OTHER")]
     diff: Option<PathBuf>,
-    /// Only this node's
+    /// Show only this node's transitions
     #[arg(long)]
     node: Option<String>,
-    /// Only this flow's
+    /// Show only this flow's transitions
     #[arg(long)]
     flow: Option<String>,
 }
 
-/// Runs `surus replay`; its exit code: 0, 1 where today's code decides otherwise or the recordings
-/// differ, 2 where a file cannot be read.
+/// Runs `surus replay` and returns the exit code: 0 on success, 1 if the current code decides
+/// differently or the recordings differ, and 2 if a file cannot be read.
 pub fn run(args: &ReplayArgs) -> i32 {
     let done = match &args.diff {
         Some(other) => read(args, &args.file).and_then(|one| Ok((one, read(args, other)?))),
@@ -65,7 +65,7 @@ fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
     }
 }
 
-/// Prints the transitions; a closed pipe ends the listing.
+/// Prints the transitions. A closed pipe ends the listing.
 fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
     let mut out = io::stdout().lock();
     let mut otherwise = 0;

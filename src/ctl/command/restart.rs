@@ -1,4 +1,4 @@
-//! `restart`, `reload` and `flush`: one call per chosen member.
+//! `restart`, `reload` and `flush`: each sends one request per selected member.
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
         }
     }
     if task.any {
-        // The present second selects the member, so that it is not always the first.
+        // Select the member by the current second, so that the first member is not always chosen.
         let second = jiff::Timestamp::now().as_second().unsigned_abs() as usize;
         list = list.get(second % list.len().max(1)).cloned().into_iter().collect();
     }
@@ -46,7 +46,8 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
     Ok(())
 }
 
-/// Orders a restart. One that is scheduled already gives way only to one that the member takes.
+/// Sends a restart request. With `replaces`, an already scheduled restart is canceled, but only if
+/// the member otherwise accepts the new request.
 fn order(
     client: &Client,
     member: &Member,
@@ -63,8 +64,8 @@ fn order(
     }
 }
 
-/// Patroni's question before a restart, and its words when the answer is no. Members whose restart is pending are
-/// found when the time has come.
+/// Returns Patroni's confirmation prompt for a restart and its message for a declined prompt. For a
+/// scheduled restart, members with a pending restart are identified at the scheduled time.
 fn question(names: &str, at: Option<&str>, pending: bool) -> (String, &'static str) {
     let question = match at {
         None => {
@@ -124,7 +125,7 @@ fn restarted(member: &Member, answer: Result<Response, Problem>) -> String {
     }
 }
 
-/// Message about a member that refused a command or did not answer.
+/// Formats the failure message for a member that rejected a request or did not respond.
 pub fn failed(action: &str, name: &str, answer: Result<Response, Problem>) -> String {
     match answer {
         Err(error) => table::failed(format_args!("{action} for member {name}, {error}")),
@@ -164,7 +165,7 @@ pub fn reload(client: &Client, task: &Reload) -> Outcome {
     Ok(())
 }
 
-/// Seconds between two HA cycles with this dynamic configuration.
+/// Returns the interval between HA loop iterations, in seconds, for this dynamic configuration.
 pub fn cycle_s(config: &Value) -> u64 {
     Dynamic::from_value(Some(config)).loop_wait_ms / 1000
 }
@@ -247,7 +248,7 @@ mod tests {
         assert_eq!(cycle_s(&json!({"ttl": 60, "loop_wait": "7s"})), 7);
     }
 
-    /// Without one of them members are restarted that were not meant.
+    /// If a condition were dropped, unintended members would be restarted.
     #[test]
     fn a_restart_is_sent_with_all_its_conditions() {
         let sent = |words: &str, at: Option<&str>| {

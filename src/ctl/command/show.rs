@@ -1,4 +1,4 @@
-//! Commands that only print: `history`, `dsn`, `version`, `dcs-get`.
+//! Read-only commands: `history`, `dsn`, `version` and `dcs-get`.
 use serde_json::Value;
 
 use crate::ctl::Outcome;
@@ -16,7 +16,7 @@ const HISTORY: [Column; 5] = [
     Column::left("New Leader"),
 ];
 
-/// Columns of `--phases`, with the phases by their names.
+/// The `--phases` columns, each with the name of its phase.
 const PHASES: [(Column, &str); 6] = [
     (Column::right("Noticed"), "noticed"),
     (Column::right("Lease over"), "lease_over"),
@@ -40,7 +40,8 @@ pub fn history(client: &Client, task: &History) -> Outcome {
     Ok(())
 }
 
-/// Adds the phases of the change that left this row's timeline there; null where none were seen.
+/// Adds the phase timings of the leader change that left this row's timeline at its LSN. Phases
+/// that were not observed are null.
 fn add_phases(row: &mut Row, changes: &Value) {
     let is_its = |change: &&Value| change["timeline"] == row["TL"] && change["lsn"] == row["LSN"];
     let change = changes.as_array().into_iter().flatten().rev().find(is_its);
@@ -87,7 +88,7 @@ pub fn version(client: &Client, task: &Version) -> Outcome {
     Ok(())
 }
 
-/// Patroni's columns, and Surus's own version behind them.
+/// Formats Patroni's version columns, followed by the Surus version.
 fn versions(status: &Value) -> String {
     let patroni = status["patroni"]["version"].as_str().unwrap_or("unknown");
     let server = status["server_version"].as_u64();
@@ -97,7 +98,7 @@ fn versions(status: &Value) -> String {
     format!("Patroni {patroni}{server}{own}")
 }
 
-/// `150018` as `15.18`, `90602` as `9.6.2`.
+/// Formats a server version number, for example `150018` as `15.18` and `90602` as `9.6.2`.
 fn release(number: u64) -> String {
     let major = number / 10_000;
     if major >= 10 {

@@ -1,7 +1,7 @@
-//! `promote-cluster` and `demote-cluster`: two sites exchange their roles.
+//! `promote-cluster` and `demote-cluster`: swap the roles of two sites.
 //!
-//! Both wait for the outcome up to a limit; then they report the condition that the cluster waits
-//! for, and the order stands.
+//! Both commands wait for the outcome until a timeout. On timeout they report what the cluster is
+//! waiting for, and the request remains active.
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -95,12 +95,13 @@ fn duration(text: &str) -> Outcome<Duration> {
     Ok(Duration::from_millis(ms))
 }
 
-/// Patroni's last line: `2026-11-22 10:00:00 cluster is successfully promoted`.
+/// Returns Patroni's final line, for example `2026-11-22 10:00:00 cluster is successfully
+/// promoted`.
 fn successfully(what: &str) -> String {
     format!("{} cluster is successfully {what}", Zoned::now().strftime("%Y-%m-%d %H:%M:%S"))
 }
 
-/// Message after a demotion, with the token for the other site.
+/// Returns the message printed after a demotion, including the handover token for the other site.
 fn told(token: &Value) -> String {
     let done = successfully("demoted");
     match token.as_str() {
@@ -114,7 +115,7 @@ fn told(token: &Value) -> String {
     }
 }
 
-/// The leader; `change` is what cannot be done without one.
+/// Returns the leader. `change` names the operation in the error if there is no leader.
 fn leader(body: &Value, change: &str) -> Outcome<Member> {
     let all = select::all(body);
     let found = all.into_iter().find(select::leads);
@@ -165,7 +166,7 @@ fn follow(
     }
 }
 
-/// The condition that the cluster reports, else role and state of each member.
+/// Returns the wait condition that the cluster reports, or else the role and state of each member.
 fn waits_for(body: &Value) -> String {
     let own = &body["surus"]["standby"];
     if let Some(why) = own["promotion_waits_for"].as_str() {
@@ -189,7 +190,8 @@ mod tests {
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::testing;
 
-    /// The body of the order that this command sends to a cluster whose leader has this role.
+    /// Returns the request body that this command sends to a cluster whose leader has the given
+    /// role.
     fn sent(words: &str, role: &'static str) -> Value {
         let words = format!("ctl {words} --force --timeout 0");
         let read = Arguments::try_parse_from(words.split_whitespace()).expect("good words");
@@ -210,7 +212,8 @@ mod tests {
         serde_json::from_str(body).expect("JSON")
     }
 
-    /// Both sites would accept writes, or the remote would remove WAL that this one needs.
+    /// If an option were lost, both sites could accept writes, or the remote primary could remove
+    /// WAL that this site needs.
     #[test]
     fn an_exchange_of_sites_is_ordered_as_it_was_said() {
         let promoted = |words: &str| sent(&format!("promote-cluster {words}"), "standby_leader");
@@ -236,7 +239,7 @@ mod tests {
         assert!(duration("soon").is_err());
     }
 
-    /// A script that goes on with writes before would fail.
+    /// Otherwise a script that continues with writes would fail.
     #[test]
     fn a_site_is_promoted_once_its_leader_runs() {
         let promoted = |state: &'static str| {

@@ -18,11 +18,11 @@ struct SwitchRequest {
     leader: Option<String>,
     candidate: Option<String>,
     scheduled_at: Option<String>,
-    /// Another one that is scheduled may go.
+    /// Whether an already scheduled switchover may be replaced.
     replace: bool,
-    /// Also where consumers of logical slots are cut off by it.
+    /// Whether to proceed even if consumers of logical slots would lose their position.
     force: bool,
-    /// The leader that the operator says is down.
+    /// The leader that the operator has confirmed to be down.
     leader_is_down: Option<String>,
 }
 
@@ -49,7 +49,8 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     }
     let mut force = task.force;
     if !task.force {
-        // No question of its own: scripts answer those of patronictl, one by one.
+        // Print a notice instead of a separate prompt, because scripts answer patronictl's prompts
+        // in sequence.
         if let Some(lost) = cut_off(&body, &all, candidate.as_deref()).filter(|_| at.is_none()) {
             line(&lost);
             force = true;
@@ -80,12 +81,13 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     carry_out(client, &scope, &request)
 }
 
-/// The number of consumers of logical slots that would have to begin anew at this candidate, or at the best one where
-/// none is named, in a sentence; `None`: there are none.
+/// Returns a warning with the number of logical slots whose consumers would have to resynchronize
+/// on the candidate, or on the best candidate if none is named. Returns `None` if there are no such
+/// slots.
 fn cut_off(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
     let may_lead = |member: &&Member| {
         let is_meant = candidate.is_none_or(|name| name == member.name);
-        // One that is down has no position, and tells of no slots.
+        // A member that is down has no WAL position and reports no slots.
         let is_there = member.row["lag"].is_u64() && !select::leads(member);
         is_meant && is_there && !Tags::from(&member.row["tags"]).nofailover()
     };
@@ -98,7 +100,7 @@ fn cut_off(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<Stri
     Some(format!("Consumers of {slots} logical slots would have to begin anew at {next}"))
 }
 
-/// Asks whether the one that is scheduled may go; false where there is none.
+/// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.
 fn may_replace(standing: &Value) -> Outcome<bool> {
     let Some(at) = standing["at"].as_str() else { return Ok(false) };
     let question = format!("A switchover is scheduled at {at} already. Do you want to replace it?");
@@ -119,7 +121,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
                 format!("Are you sure you want to failover to the asynchronous node {candidate}?");
             prompt::agree(&question, "Aborting failover")?;
         }
-        // A leader that runs sends the rest before it stops.
+        // A running leader sends its remaining WAL before it stops.
         let leader = leader.filter(|_| task.leader_is_down.is_none());
         if let Some(loss) = loss(&all, &candidate).filter(|_| leader.is_none()) {
             line(&loss);
@@ -138,7 +140,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     carry_out(client, &scope, &request)
 }
 
-/// What a failover to this member costs; `None`: nothing.
+/// Describes the data loss of a failover to this member, or returns `None` if there is none.
 fn loss(all: &[Member], candidate: &str) -> Option<String> {
     let row = &all.iter().find(|member| member.name == candidate)?.row;
     match row["lag"].as_u64() {
@@ -150,7 +152,7 @@ fn loss(all: &[Member], candidate: &str) -> Option<String> {
     }
 }
 
-/// True when synchronous mode is on and commits do not wait for this member.
+/// Returns true if synchronous mode is on and commits do not wait for this member.
 fn is_asynchronous(client: &Client, all: &[Member], candidate: &str) -> bool {
     let config = client.any("/config").ok().and_then(|r| serde_json::from_str(&r.body).ok());
     lacks_commits(&config.unwrap_or_default(), all, candidate)
@@ -164,7 +166,7 @@ fn lacks_commits(config: &Value, all: &[Member], candidate: &str) -> bool {
     synchronous && !listed
 }
 
-/// The candidate that was named or asked for; `None` leaves the choice to the cluster.
+/// Returns the given candidate or prompts for one. `None` leaves the choice to the cluster.
 fn candidate(
     scope: &str,
     all: &[Member],
@@ -226,10 +228,12 @@ fn carry_out(client: &Client, scope: &str, request: &SwitchRequest) -> Outcome {
     let answer = answer?;
     line(&told(request.action, &answer));
     if let Some(hint) = next_step(&answer) {
-        // Scripts take the last line of the output for the reason.
+        // Print the hint to standard error, because scripts read the last line of standard output
+        // as the reason.
         eprintln!("{hint}");
     }
-    // As with patronictl the reason comes last where it was refused.
+    // After a rejection no table is printed, so that the reason is the last line, as with
+    // patronictl.
     if matches!(answer.code, 200 | 202)
         && let Ok(body) = client.cluster()
     {
@@ -252,7 +256,7 @@ fn told(action: &str, answer: &Response) -> String {
     }
 }
 
-/// The place of the reason, where Patroni's sentence has none.
+/// Returns a hint on where to find the reason if Patroni's message does not contain it.
 fn next_step(answer: &Response) -> Option<&'static str> {
     let text = answer.body.trim();
     if text.ends_with("no good candidates have been found") {
@@ -308,7 +312,7 @@ mod tests {
         assert!(told(2, 1, None).is_some_and(|text| text.contains("1 logical slots")));
     }
 
-    /// Under `--strict` the command ends with 1 by that.
+    /// The recorded failure makes the command exit with 1 under `--strict`.
     #[test]
     fn a_change_of_leader_that_was_refused_is_a_failure() {
         let answer = |code| Response { code, body: String::from("why"), etag: None };

@@ -1,6 +1,7 @@
-//! `token`: what lets other nodes in (SEC-14).
+//! `token`: manages the join tokens that admit new nodes (SEC-14).
 //!
-//! A token's secret is drawn here and sent to no member: the log gets the public half of a key that follows from it.
+//! A token's secret is generated locally and is never sent to a member. The Raft log stores only
+//! the public half of a key derived from the secret.
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::{Value, json};
 
@@ -47,7 +48,7 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
     }
 }
 
-/// A new token, with what the members say of it.
+/// Creates a token and returns it together with the cluster's response.
 pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)> {
     let ttl_ms = units::milliseconds(&wanted.ttl).and_then(|ms| u64::try_from(ms).ok());
     let ttl_ms = ttl_ms.filter(|ms| *ms >= 1000);

@@ -1,4 +1,4 @@
-//! `upgrade`: the versions of the members, and the feature level of the cluster (CON-22).
+//! `upgrade`: shows the members' versions and the cluster's feature level (CON-22).
 use serde_json::{Value, json};
 
 use crate::ctl::Outcome;
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
     use crate::ctl::testing;
 
-    /// It would be told as level nothing.
+    /// Otherwise an empty feature level would be printed.
     /// Spec: CON-22.
     #[test]
     fn a_member_of_before_cannot_tell_the_feature_level() {

@@ -1,4 +1,4 @@
-//! `validate`: all faults of a configuration.
+//! `validate`: reports all errors in a configuration.
 use std::path::Path;
 
 use crate::ctl::render::table::{line, sorted, yaml};
@@ -7,10 +7,12 @@ use surus_host::config::{
 };
 use surus_pure::config::redact::redacted;
 
-/// Prints every fault and warning with its key and line; answers the exit code: 1 if there are
-/// faults, else 0. `ignore_listen_port` is for a node that is running already. `print` shows a good
-/// configuration, too: all its files and the environment as one, without secrets; then warnings go to
-/// standard error, so that the rest is YAML.
+/// Prints every error and warning with its key and line. Returns the exit code: 1 if there are
+/// errors, otherwise 0.
+///
+/// `ignore_listen_port` skips the port check, for a node that is already running. `print` also
+/// prints a valid configuration, merged from all its files and the environment, with secrets
+/// redacted. Warnings then go to standard error, so that standard output is valid YAML.
 pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     let reading = examine(path);
     let mut faults = reading.faults;

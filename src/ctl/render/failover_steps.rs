@@ -1,4 +1,4 @@
-//! The steps of a change of leader, shown while a command waits for its end.
+//! Shows the phases of a leader change while a command waits for it to finish.
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,11 +9,12 @@ use crate::ctl::client::Client;
 
 const POLL: Duration = Duration::from_millis(200);
 
-/// Shows the steps on standard error until it is dropped; only to a person.
+/// Prints the phases to standard error until dropped, but only if standard error is a terminal.
 pub struct Steps(Arc<AtomicBool>);
 
 impl Steps {
-    /// Begins, on a thread of its own: a member that hangs must not hold up the command.
+    /// Starts printing on a separate thread, so that an unresponsive member does not block the
+    /// command.
     pub fn show(client: &Client) -> Steps {
         let ended = Arc::new(AtomicBool::new(!io::stderr().is_terminal()));
         let own = client.clone();

@@ -1,10 +1,10 @@
-//! Lines below the table: scheduled changes, running work and warnings.
+//! Formats the footer of the member table: scheduled changes, running operations and warnings.
 use serde_json::Value;
 
 use super::progress::why_it_waits;
 use surus_pure::patroni::format::strip_output::MARKS;
 
-/// Lines below the table of members.
+/// Returns the lines to print below the member table.
 pub fn footers(body: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     if body["pause"] == true {
@@ -67,14 +67,16 @@ fn of_member(name: &str, member: &Value) -> Vec<String> {
     lines
 }
 
-/// ` Change of leader: pg1 stops PostgreSQL (begun 3.2 s ago)`
+/// Formats a running leader change, for example ` Leader change: pg1 stops PostgreSQL (started 3.2
+/// s ago)`.
 fn change_of_leader(switchover: &Value) -> Option<String> {
     let step = switchover["phase"].as_str()?;
     let since = switchover["since"].as_str().map(|ago| format!(" (begun {ago})"));
     Some(format!(" Change of leader: {step}{}", since.unwrap_or_default()))
 }
 
-/// Time of a scheduled switchover and, below it and right-aligned, the old and the new leader.
+/// Formats the time of a scheduled switchover, with the old and the new leader right-aligned below
+/// it.
 fn scheduled(switchover: &Value) -> Vec<String> {
     let Some(at) = switchover["at"].as_str() else {
         return Vec::new();
@@ -89,7 +91,8 @@ fn scheduled(switchover: &Value) -> Vec<String> {
     lines
 }
 
-/// ` Creating the cluster failed on pg1 (attempt 2, 2026-11-22 10:00:00): why`
+/// Formats a bootstrap failure, for example ` Bootstrap failed on pg1 (attempt 2, 2026-11-22
+/// 10:00:00): reason`.
 fn failed_bootstrap(failure: &Value) -> Option<String> {
     let (node, reason) = (failure["node"].as_str()?, failure["reason"].as_str()?);
     let at = failure["at"].as_str().unwrap_or_default();
@@ -97,7 +100,8 @@ fn failed_bootstrap(failure: &Value) -> Option<String> {
     Some(format!(" Creating the cluster failed on {node} (attempt {attempt}, {at}): {reason}"))
 }
 
-/// State of a standby cluster: problems with the remote, a waiting promotion, a handover token.
+/// Formats the state of a standby cluster: problems with the remote primary, a pending promotion
+/// and the handover token.
 fn remote(own: &Value) -> Vec<String> {
     let problems = own["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let mut lines: Vec<String> = problems.map(|text| format!(" Remote: {text}")).collect();
@@ -110,8 +114,8 @@ fn remote(own: &Value) -> Vec<String> {
     lines
 }
 
-/// ` pg2: waiting_to_retry; the leader is (pg1); failed recover: why`, for members whose PostgreSQL
-/// is down, or starts: one that fails again and again is seen starting most of the time.
+/// Returns a status line for each member whose PostgreSQL is down or starting. Starting members are
+/// included because a server that fails repeatedly is in that state most of the time.
 fn down(body: &Value) -> Vec<String> {
     let members = body["members"].as_array().into_iter().flatten();
     let is_down = |member: &&Value| {
@@ -124,7 +128,8 @@ fn down(body: &Value) -> Vec<String> {
     lines.filter(|text| !text.ends_with(": ")).collect()
 }
 
-/// ` Building pg2: basebackup from pg0, copying, 45 %`; after a failure with its reason.
+/// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`. After
+/// a failure, the reason is appended.
 fn building(name: &str, build: &Value) -> Option<String> {
     let word = |key: &str| build[key].as_str().filter(|text| !text.is_empty());
     let mut text = format!(" Building {name}: {}", word("method")?);
@@ -148,8 +153,8 @@ fn building(name: &str, build: &Value) -> Option<String> {
     Some(text)
 }
 
-/// True where a reason ends with how a program ended, by its exit code, signal or time limit (`30s`). Its words are left
-/// out, because reads need no password.
+/// Returns true if the reason ends with a command's exit code, signal or time limit (`30s`). The
+/// command's output was then omitted, because read requests need no password.
 fn lacks_words(why: &str) -> bool {
     let is_number = |rest: &str| rest.starts_with(|c: char| c.is_ascii_digit());
     let is_last = |rest: &str| is_number(rest) && !rest.contains(' ');
@@ -176,7 +181,8 @@ mod tests {
         assert_eq!(said, [" n2 cannot lead: its watchdog is required and unusable"]);
     }
 
-    /// Else a switchover to that member would show it, by a consumer that fails.
+    /// Otherwise the problem would only appear when a consumer fails after a switchover to that
+    /// member.
     /// Spec: SL-46.
     #[test]
     fn a_replica_without_a_logical_slot_is_named() {
@@ -201,7 +207,7 @@ mod tests {
         assert_eq!(said, [" Synchronous mode: commits wait"]);
     }
 
-    /// The copy is whole then, and a person has to mend something else.
+    /// The base backup is complete in this phase, and the operator has to fix a different problem.
     #[test]
     fn a_copy_that_cannot_be_started_says_why() {
         let build = |phase: &str| {
@@ -214,7 +220,7 @@ mod tests {
         assert_eq!(said("starting"), " Building pg2: basebackup, starting, 100 %");
     }
 
-    /// A wrong password looked like any other fault.
+    /// Without the command's output, a wrong password is indistinguishable from any other failure.
     #[test]
     fn the_place_of_words_that_are_left_out_is_named() {
         let said = |problem: &str| {

@@ -1,4 +1,4 @@
-//! A replica build in one line, for the listing and for `reinit --wait`.
+//! Formats the progress of a replica build as one line, for `list` and `reinit --wait`.
 use indicatif::{BinaryBytes, HumanDuration};
 use serde_json::Value;
 use std::time::Duration;
@@ -11,8 +11,8 @@ fn text<'a>(build: &'a Value, key: &str) -> &'a str {
     build[key].as_str().unwrap_or_default()
 }
 
-/// `basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00 MiB/s, 6 seconds left`. Unknown
-/// values are left out.
+/// Formats the progress, for example `basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00
+/// MiB/s, 6 seconds left`. Unknown values are omitted.
 pub fn line(build: &Value) -> String {
     let mut words = vec![headline(build)];
     words.extend(bytes(build));
@@ -28,13 +28,14 @@ pub fn line(build: &Value) -> String {
     words.join(", ")
 }
 
-/// The last failure, while the build waits because of it.
+/// Returns the last failure if the build is waiting because of it.
 pub fn why_it_waits(build: &Value) -> Option<&str> {
     let waits = matches!(text(build, "phase"), "backing off" | "waiting to start");
     Some(text(build, "problem")).filter(|_| waits)
 }
 
-/// `basebackup from n1: copying`; with its number among several methods.
+/// Formats the method, source and phase, for example `basebackup from n1: copying`. If there are
+/// several methods, the method's number is included.
 pub fn headline(build: &Value) -> String {
     let (method, source) = (text(build, "method"), text(build, "source"));
     let of = match number(build, "methods") {

@@ -1,22 +1,22 @@
-//! One member of `/cluster` as a row of the listing.
+//! Converts a member from `/cluster` into a row of the listing.
 use serde_json::Value;
 
 use super::progress;
 use super::table::{self, Row};
 use crate::ctl::args::Format;
 
-/// The columns and the form of a listing.
+/// The format and column options of a listing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
     /// Output format.
     pub format: Format,
-    /// True: show optional columns also when they are empty.
+    /// Whether to show optional columns even if they are empty.
     pub extended: bool,
-    /// True: order and indent members by replication.
+    /// Whether to order and indent members by replication topology.
     pub tree: bool,
 }
 
-/// Row of one member; `all` decides whether hosts need their ports to be distinct.
+/// Builds the row of one member. `all` is used to decide whether hosts are shown with their ports.
 pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row {
     let mut row = Row::new();
     let mut put = |key: &str, value: Value| row.insert(key.to_owned(), value);
@@ -48,7 +48,8 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     row
 }
 
-/// The host, with its port where members would not be distinct otherwise.
+/// Returns the host, with the port if several members share the host or any member uses a
+/// non-default port.
 fn host(member: &Value, all: &[Value]) -> String {
     let host = member["host"].as_str().unwrap_or_default();
     let same = all.iter().filter(|other| other["host"] == member["host"]).count();
@@ -59,7 +60,7 @@ fn host(member: &Value, all: &[Value]) -> String {
     }
 }
 
-/// `sync_standby` as `Sync Standby`.
+/// Converts a role to title case, for example `sync_standby` to `Sync Standby`.
 fn titled(role: &str) -> String {
     let words = role.split('_').map(|word| {
         let (first, rest) = word.split_at(word.len().min(1));

@@ -1,4 +1,4 @@
-//! Tables as `patronictl` draws them, and the same rows as tsv, JSON and YAML.
+//! Renders rows as a `patronictl`-style table, or as tsv, JSON or YAML.
 use std::cell;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -9,14 +9,14 @@ use serde_json::{Map, Value};
 use crate::ctl::args::Format;
 use surus_pure::patroni::format::python_json;
 
-/// One column: its key in the rows, its heading in a drawn table, and its side.
+/// A column: its key in the rows, its table heading and its alignment.
 #[derive(Clone, Copy, Debug)]
 pub struct Column<'a> {
     /// Key in the rows, and heading in tsv.
     pub key: &'a str,
-    /// Heading in a drawn table.
+    /// Heading in the pretty format.
     pub heading: &'a str,
-    /// True: aligned right.
+    /// Whether the column is right-aligned.
     pub right: bool,
 }
 
@@ -40,24 +40,24 @@ thread_local! {
     static REFUSED: cell::Cell<bool> = const { cell::Cell::new(false) };
 }
 
-/// Text about a member that refused what was asked, or did not answer: under `--strict` the
-/// command ends with 1.
+/// Formats a failure of a member that rejected a request or did not respond, and records it so that
+/// the command exits with 1 under `--strict`.
 pub fn failed(what: impl Display) -> String {
     note_failure();
     format!("Failed: {what}")
 }
 
-/// As [`failed`], for texts that begin otherwise.
+/// Records a failure like [`failed`], for messages without the `Failed:` prefix.
 pub fn note_failure() {
     REFUSED.set(true);
 }
 
-/// True when a failure was noted.
+/// Returns true if a failure was recorded.
 pub fn has_failed() -> bool {
     REFUSED.get()
 }
 
-/// Clears the screen, if standard output is one.
+/// Clears the screen if standard output is a terminal.
 pub fn clear() {
     let mut out = io::stdout();
     if out.is_terminal() {
@@ -65,12 +65,12 @@ pub fn clear() {
     }
 }
 
-/// Prints a line to standard output; a closed pipe is no error.
+/// Prints a line to standard output. A closed pipe is ignored.
 pub fn line(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-/// The rows in the wanted format, without the last newline.
+/// Renders the rows in the given format, without a trailing newline.
 pub fn render(format: Format, title: Option<&str>, columns: &[Column], rows: &[Row]) -> String {
     match format {
         Format::Pretty => pretty(title, columns, rows),
@@ -80,7 +80,7 @@ pub fn render(format: Format, title: Option<&str>, columns: &[Column], rows: &[R
     }
 }
 
-/// Rows as objects; as with patronictl, those of a titled list lack their empty values.
+/// Converts rows to objects. As in patronictl, empty values are omitted if the list has a title.
 fn objects(titled: bool, columns: &[Column], rows: &[Row]) -> Value {
     let object = |row: &Row| -> Value {
         let cells = columns.iter().filter_map(|column| {
@@ -101,7 +101,8 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// YAML in block style. A text stands whole in the line of its key, however long: people search for it by line.
+/// Formats a value as block-style YAML. Long strings are never folded, because users search the
+/// output line by line.
 pub fn yaml(value: &Value) -> String {
     let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
     let text = serde_saphyr::to_string_with_options(value, options);
@@ -109,7 +110,7 @@ pub fn yaml(value: &Value) -> String {
     text.trim_end().to_owned()
 }
 
-/// The value with keys in alphabetical order on every level.
+/// Returns the value with its keys sorted alphabetically at every level.
 pub fn sorted(value: &Value) -> Value {
     match value {
         Value::Object(object) => {
@@ -122,7 +123,7 @@ pub fn sorted(value: &Value) -> Value {
     }
 }
 
-/// YAML in flow style, for a single line.
+/// Formats a value as flow-style YAML on a single line.
 pub fn flow(value: &Value) -> String {
     match value {
         Value::Object(object) => {
@@ -194,7 +195,7 @@ fn style(tall: bool) -> TableStyle {
     if tall { style.row_separator(rule) } else { style }
 }
 
-/// Writes the title into the top rule, cut where the table is too narrow for it.
+/// Writes the title into the top border, truncated if the table is too narrow.
 fn titled(title: Option<&str>, drawn: String) -> String {
     let Some(title) = title else {
         return drawn;
@@ -255,7 +256,8 @@ mod tests {
         assert_eq!(drawn, "Member\tTL\tReplay Lag\npg0\t1\t\npg1\t12\t0");
     }
 
-    /// `show-config | grep archive_command` showed a folded text's first line alone, which has none of it.
+    /// If the value were folded, `show-config | grep archive_command` would print only the first
+    /// line, which contains none of the value.
     /// Spec: CL-11.
     #[test]
     fn a_text_stands_in_the_line_of_its_key_and_is_read_back() {

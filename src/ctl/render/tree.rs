@@ -1,9 +1,10 @@
-//! The members as a tree of replication.
+//! Orders the members as a replication tree.
 use serde_json::Value;
 
 use surus_pure::config::Tags;
 
-/// Parents before children; a parent is the `replicatefrom` tag's member, else the leader.
+/// Orders the members so that parents precede their children. A member's parent is the member named
+/// in its `replicatefrom` tag, or else the leader.
 pub fn tree(members: Vec<Value>) -> Vec<Value> {
     let leads =
         |member: &Value| matches!(member["role"].as_str(), Some("leader" | "standby_leader"));

@@ -1,5 +1,5 @@
-//! Load balancers, as the members have seen them: one that never asks a member whether it leads finds no leader when
-//! that one does.
+//! Checks the load balancer health checks that the members have observed. A load balancer that
+//! never checks a member finds no leader when that member becomes the leader.
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -9,21 +9,24 @@ use crate::ctl::select::Member;
 use surus_pure::config::Tags;
 use surus_pure::doctor::{Finding, Severity};
 
-/// A balancer that asks less often, in ms, finds a new leader late.
+/// Longest acceptable health check interval, in ms. A slower load balancer detects a new leader
+/// late.
 const EVERY_MS_MAX: u64 = 10_000;
 
-/// The balancers that ask one member whether it leads.
+/// The load balancers that send leader health checks to one member.
 pub struct Asked {
     member: String,
-    /// The time between two requests, in ms, by the balancer's address.
+    /// The health check interval in ms, keyed by load balancer address.
     by: BTreeMap<IpAddr, u64>,
 }
 
 impl Asked {
-    /// `None`: the member never leads, or does not tell. It does after its first minute, and to an admin.
+    /// Parses a member's response. Returns `None` if the member can never become the leader or does
+    /// not report its load balancers. A member reports them only after its first minute, and only
+    /// to an admin.
     pub fn of(member: &Member, answer: &Value) -> Option<Asked> {
         let rows = answer["balancers"].as_array()?;
-        // A program on its own host may ask the member at the address that it tells.
+        // A client on the member's own host may connect through the member's advertised address.
         let own = member.base.rsplit('/').next().and_then(|at| at.parse::<SocketAddr>().ok());
         let balancer = |row: &Value| {
             let address = row["address"].as_str()?.parse::<IpAddr>().ok()?;
@@ -42,9 +45,10 @@ pub fn findings(members: &[Asked]) -> Vec<Finding> {
     unasked.chain(seldom(members)).collect()
 }
 
-/// Who asks a single member may be a script that is meant for it alone.
+/// Returns a finding if load balancers check other members but not `member`. A client that checks
+/// only one member may be a script dedicated to that member, so that case is only informational.
 fn unasked(member: &Asked, members: &[Asked]) -> Option<Finding> {
-    // A balancer on its own host may ask it by another address.
+    // A load balancer on the member's own host may use a different address for this member.
     if member.by.keys().any(IpAddr::is_loopback) {
         return None;
     }
@@ -92,7 +96,8 @@ mod tests {
 
     use super::*;
 
-    /// What is found where each of these members has seen these balancers, asking at these intervals in ms.
+    /// Returns the findings for members that have observed the given load balancers and intervals
+    /// (in ms).
     fn found(seen: &[&[(&str, u64)]]) -> Vec<(Severity, Option<String>, String)> {
         let members: Vec<Asked> =
             seen.iter().enumerate().map(|(at, seen)| asked(at, seen)).collect();
@@ -109,7 +114,7 @@ mod tests {
         Asked::of(&member, &json!({ "balancers": rows })).expect("it may lead")
     }
 
-    /// n2 was added, and HAProxy's configuration forgotten.
+    /// n2 was added to the cluster but not to the HAProxy configuration.
     /// Spec: CON-18.
     #[test]
     fn a_member_that_a_balancer_does_not_ask_is_told() {

@@ -1,21 +1,23 @@
-//! Replica methods by which no member was copied for long: whether a backup can be restored is else found out when it is
-//! needed.
+//! Reports replica creation methods that no member has used recently. Otherwise an unrestorable
+//! backup would only be discovered when it is needed.
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use surus_pure::doctor::{Finding, Severity};
 
-/// Names of the methods by which one member was not copied in the last 30 days; `None`: it does not tell.
+/// Names of the methods that a member has not used in the last 30 days, or `None` if the member
+/// does not report them.
 pub type Untried = Option<BTreeSet<String>>;
 
-/// By its answer to `GET /doctor`.
+/// Extracts the untried methods from a member's `GET /doctor` response.
 pub fn untried(answer: &Value) -> Untried {
     serde_json::from_value(answer["untried_methods"].clone()).ok()
 }
 
-/// The finding about those that are listed by every member; one that does not tell may have been copied by any. A
-/// single member makes no copy.
+/// Returns a finding for the methods that every member lists as untried. There is no finding if a
+/// member does not report its methods, because it may have used any of them. A single-member
+/// cluster creates no replicas and has no finding either.
 pub fn finding(scope: &str, told: Vec<Untried>) -> Option<Finding> {
     let told = told.into_iter().collect::<Option<Vec<_>>>().filter(|told| told.len() > 1)?;
     let by_all = told.into_iter().reduce(|one, other| &one & &other)?;

@@ -1,4 +1,4 @@
-//! Changes of the membership: votes, removal, replacement, and the arbiter's place.
+//! Membership changes: setting votes, removing and replacing members, and moving the arbiter.
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -10,22 +10,22 @@ use crate::ctl::client::{ACTION_WAIT, Client, base, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
 
-/// Longest wait for a member that has the data to get its vote.
+/// How long to wait for a member that already has the data to become a voter.
 const VOTE_WAIT: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// All members, each with its vote.
+/// Returns all members with their voting roles.
 pub fn rows(client: &Client) -> Outcome<Vec<Value>> {
     let body = client.any("/members").and_then(parse)?;
     Ok(body["members"].as_array().cloned().unwrap_or_default())
 }
 
-/// The path of a member in the REST interface.
+/// Returns the REST API path of a member.
 pub fn path_of(name: &str) -> String {
     format!("/members/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))
 }
 
-/// Gives a member its vote back, or takes it.
+/// Makes a member a voter or a non-voter.
 pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
     let answer = client.change("PATCH", &path_of(name), Some(&json!({"vote": vote})))?;
     match answer.code {
@@ -35,7 +35,7 @@ pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
     Ok(())
 }
 
-/// Removes a member that is lost for good.
+/// Removes a permanently lost member.
 pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
     let rows = rows(client)?;
     let Some(member) = rows.iter().find(|member| member["name"] == *order.name) else {
@@ -77,8 +77,9 @@ pub fn remove(client: &Client, order: &RemoveMember) -> Outcome {
     Ok(())
 }
 
-/// Tells by its row whether a member may be removed though it answers, without any request for that: a member of version
-/// 0.1.0 takes one that says more than `dry_run` for an order.
+/// Reports, from the member's row, whether it can be removed even though it is reachable. No
+/// dry-run request is sent, because version 0.1.0 treats a request with any parameter besides
+/// `dry_run` as a real removal.
 fn tell_removable(row: &Value) -> Outcome {
     let why = row.get("not_removable").ok_or(
         "the member that was asked has an older version of Surus, which cannot tell: upgrade it, or ask another \
@@ -100,14 +101,14 @@ fn votes(row: &Value) -> bool {
     row["vote"] == "voter" || row["vote"] == "witness"
 }
 
-/// True where the cluster remembers the removal.
+/// Returns true if the cluster's event log records the member's removal.
 fn was_removed(client: &Client, name: &str) -> bool {
     let what = format!("{name} is no longer a member");
     let events = client.any("/events").and_then(parse).unwrap_or_default();
     events.as_array().into_iter().flatten().any(|event| event["what"] == what)
 }
 
-/// Removes a lost member, and waits until another has a vote in its place.
+/// Removes a lost member and waits until its replacement is a voter.
 pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
     let next = member_row(client, &order.with)?;
     if next["answers"] != true {
@@ -115,7 +116,8 @@ pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
     }
     let lost = RemoveMember {
         name: order.name.clone(),
-        // An earlier call may have removed it, and have ended before the other one had its vote.
+        // An earlier invocation may have removed the member and exited before the replacement
+        // became a voter.
         if_exists: !votes(&next) && was_removed(client, &order.name),
         even_if_alive: false,
         dry_run: false,
@@ -130,7 +132,8 @@ pub fn replace(client: &Client, order: &ReplaceMember) -> Outcome {
     Ok(())
 }
 
-/// Looks until this member has a vote. A look without an answer is repeated: daemons may restart meanwhile.
+/// Polls until the member is a voter. Failed requests are retried because daemons may be
+/// restarting.
 fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
     let began = Instant::now();
     loop {
@@ -149,7 +152,8 @@ fn await_vote(client: &Client, name: &str, at_most: Duration) -> Outcome {
     }
 }
 
-/// Asks the arbiter itself: only it can hand its part over.
+/// Moves the arbiter role to member `to`. The request goes to the current arbiter, because only the
+/// arbiter can transfer its role.
 pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
     let rows = rows(client)?;
     let now = rows.iter().find(|row| row["arbiter"] == true).and_then(|row| row["name"].as_str());
@@ -172,7 +176,8 @@ mod tests {
     use super::*;
     use crate::ctl::testing;
 
-    /// A cluster that has lost n2, and whose only other member is n4. It votes from this look at the members on.
+    /// Returns a client for a cluster that has lost n2 and whose only other member is n4. n4 is a
+    /// voter from poll number `votes_at` onward.
     fn cluster(votes_at: usize) -> Client {
         let mut looks = 0;
         testing::client(move |asked| {
@@ -206,7 +211,7 @@ mod tests {
         assert!(told.contains(&format!("{} does not answer", silent.doors()[0])), "{told}");
     }
 
-    /// A member of version 0.1.0 removed the other one without a question.
+    /// A version 0.1.0 member would remove the other member without confirmation.
     #[test]
     fn a_dry_run_that_insists_sends_no_order() {
         let ended = |row: Value| {
@@ -228,7 +233,7 @@ mod tests {
         assert!(told.contains("an older version"), "{told}");
     }
 
-    /// It went on to the end, and the lost member kept its vote.
+    /// Otherwise the command would succeed while the lost member kept its vote.
     #[test]
     fn a_mistyped_name_replaces_no_member() {
         let order = ReplaceMember { name: "m2".into(), with: "n4".into(), force: true };
@@ -236,7 +241,7 @@ mod tests {
         assert_eq!(replace(&cluster(3), &order), told);
     }
 
-    /// The cluster would have a voter less.
+    /// The cluster would end up with one voter fewer.
     #[test]
     fn a_member_that_is_down_replaces_no_other() {
         let row = |name: &str| json!({"name": name, "vote": "voter", "answers": false});

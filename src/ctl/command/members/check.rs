@@ -1,4 +1,5 @@
-//! `members check`: whether all members have the same state behind the same entry of the log (CON-17).
+//! `members check`: checks that all members have the same state after the same Raft log entry
+//! (CON-17).
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
@@ -9,14 +10,16 @@ use crate::ctl::client::{Client, base, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 
-/// Looks until all members have applied the same entry: in most clusters there is one in minutes.
+/// Maximum number of polls for all members to have applied the same entry. Most clusters write only
+/// one entry every few minutes.
 const LOOKS: u32 = 50;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// The state of one member: its last entry, and the digest behind it.
+/// A member's last applied entry and the digest of its state after that entry.
 type State = (u64, String);
 
-/// Ends with 1 where a member was not asked, too: its state may be another.
+/// Compares the members' states. Also exits with 1 if a member is unreachable, because its state
+/// may differ.
 pub fn check(client: &Client) -> Outcome {
     let body = client.cluster()?;
     let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
@@ -46,7 +49,8 @@ fn state(client: &Client, member: &Value) -> Option<State> {
     Some((state["entry"].as_u64()?, state["digest"].as_str()?.to_owned()))
 }
 
-/// `None`: they stand at different entries, and cannot be compared.
+/// Compares the digests. Returns `None` if the members are at different entries and cannot be
+/// compared.
 fn judge(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
     let mut by_digest: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let entry = states.values().next().map_or(0, |(entry, _)| *entry);

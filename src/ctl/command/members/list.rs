@@ -1,4 +1,4 @@
-//! `members` and `arbiter`: votes, tolerated failures, and who arbitrates.
+//! `members` and `arbiter`: show voting roles, failure tolerance and the current arbiter.
 use serde_json::{Value, json};
 
 use super::{add, change, check, move_address, rekey};
@@ -36,7 +36,7 @@ pub fn members(client: &Client, task: &Members) -> Outcome {
     }
 }
 
-/// Shows the arbiter, or moves it.
+/// Shows or moves the arbiter.
 pub fn arbiter(client: &Client, task: &Arbiter) -> Outcome {
     if let Some(ArbiterTask::Move(to)) = &task.task {
         return change::move_arbiter(client, &to.name);
@@ -61,7 +61,7 @@ fn show(client: &Client, task: &Members) -> Outcome {
     Ok(())
 }
 
-/// Text below the table.
+/// Returns the text to print below the table.
 fn below(body: &Value) -> String {
     let sentence = body["sentence"].as_str().unwrap_or_default();
     if body["quorum"] != false {

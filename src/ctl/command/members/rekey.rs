@@ -1,4 +1,4 @@
-//! `members rekey`: members draw new keys, one after the other.
+//! `members rekey`: makes members generate new keys, one member at a time.
 use serde_json::Value;
 
 use crate::ctl::Outcome;

@@ -1,4 +1,4 @@
-//! The login of `query`.
+//! Connection credentials for `query`.
 use std::env;
 
 use serde_json::Value;
@@ -9,21 +9,21 @@ use surus_host::postgres::Connection;
 use surus_host::postgres::client::libpq_defaults::with_home_files;
 use surus_pure::config::Secret;
 
-/// User, password, database and encryption by libpq's rules: options, then PGUSER and the like, then ~/.pgpass. What is
-/// empty counts as not given.
+/// User, password, database and SSL mode, resolved by libpq's rules: command-line options, then
+/// PGUSER and related variables, then ~/.pgpass. Empty values are treated as unset.
 pub struct Login {
-    /// The role.
+    /// The database user.
     pub user: String,
-    /// `None`: that of ~/.pgpass, if it has one.
+    /// The password. If `None`, it is looked up in ~/.pgpass.
     pub password: Option<String>,
     /// The database.
     pub database: String,
-    /// `None`: encrypted where the server can.
+    /// The SSL mode. If `None`, the connection is encrypted when the server supports it.
     pub sslmode: Option<String>,
 }
 
 impl Login {
-    /// That of this command; asks for the password where that is wanted.
+    /// Resolves the credentials for this command, prompting for the password if requested.
     pub fn of(task: &Query) -> Outcome<Login> {
         let some = |text: Option<String>| text.filter(|text| !text.is_empty());
         let first = |names: &[&str]| names.iter().find_map(|name| some(env::var(name).ok()));
@@ -38,7 +38,8 @@ impl Login {
         Ok(Login { user, password, database, sslmode: first(&["PGSSLMODE"]) })
     }
 
-    /// The connection to this member, a row of `/cluster`; `None`: its address is not known.
+    /// Returns the connection parameters for a member's row in `/cluster`, or `None` if its address
+    /// is unknown.
     pub fn at(&self, row: &Value) -> Option<Connection> {
         let host = row["host"].as_str()?.to_owned();
         let port = u16::try_from(row["port"].as_u64()?).ok()?;

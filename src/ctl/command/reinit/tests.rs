@@ -9,7 +9,7 @@ fn build(state: &str, machine: &str, seq: u64, build: Value) -> Value {
         "machine": {"state": machine, "transitions": [{"seq": seq, "cause": "disk full"}]}})
 }
 
-/// An option that is not given is left to the member's own configuration.
+/// An option that is not given is omitted, so that the member's configuration applies.
 #[test]
 fn a_reinitialize_is_sent_with_what_was_said() {
     let sent = |words: &str| {
@@ -50,7 +50,7 @@ fn a_failed_build_says_why() {
     let cancelled = build("stopped", "cancelled", 9, Value::Null);
     let why = Stage::Failed("it was cancelled".into());
     assert_eq!(stage(&cancelled, Some(&before), true), why);
-    // What failed before is not this one's failure.
+    // A failure from before the request does not belong to this build.
     assert_eq!(stage(&failed, Some(&failed), false), Stage::Going);
 }
 
@@ -74,7 +74,7 @@ fn one_failure_among_several_members_is_one() {
             return Some(json!([row("a"), row("b")]));
         }
         looks += 1;
-        // The first two are before the orders.
+        // The first two polls precede the reinitialize requests.
         let machine = if looks == 3 { "cancelled" } else { "streaming" };
         Some(build("running", machine, looks, Value::Null))
     });
