@@ -1,5 +1,5 @@
-//! The PostgreSQL that the demo runs: the one that a daemon with the demo's configuration would
-//! find.
+//! Finds the PostgreSQL binaries for the demo, in the same way as a daemon with the demo's
+//! configuration would.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -10,17 +10,17 @@ use surus_host::config::bin_dir::{find_bin_dir, program_version};
 use surus_pure::config::load;
 use surus_pure::postgres::version::MANAGED;
 
-/// A directory with a complete set of programs.
+/// A directory with a complete set of PostgreSQL binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
-    /// Directory of the programs.
+    /// Directory that contains the binaries.
     pub dir: PathBuf,
     /// Major version of the server.
     pub major: u32,
 }
 
-/// Finds the programs in the plan's `bin_dir` if it has one; else on PATH, then in the
-/// distributions' places.
+/// Finds the binaries in the plan's `bin_dir` if it is set. Otherwise searches PATH and then the
+/// distributions' installation directories.
 pub fn find(plan: &Plan) -> Result<Binaries> {
     let loaded = load(&plan.config("n1"), &plan.yaml(0)?, &BTreeMap::new());
     let config = loaded.map_err(|faults| {

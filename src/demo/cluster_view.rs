@@ -1,6 +1,6 @@
-//! The cluster as the demo sees it: the latest answer of every node, put together.
+//! The demo's view of the cluster, combined from the latest response of each node.
 //!
-//! Plain values in, rows and sentences out; this is what the screen shows and what decides that
+//! This module performs no I/O. It produces the rows and messages for the screen and decides when
 //! the cluster is up.
 use super::daemons::DaemonView;
 use super::plan::Plan;
@@ -11,32 +11,32 @@ use super::watch::{Build, Member, Seen};
 pub struct Row {
     /// Name of the node.
     pub name: String,
-    /// Port of its PostgreSQL.
+    /// The node's PostgreSQL port.
     pub port: u16,
-    /// State of its daemon.
+    /// State of the node's daemon.
     pub daemon: DaemonView,
-    /// Role; empty before the first answer.
+    /// The node's role; empty before the first response.
     pub role: String,
-    /// State of PostgreSQL, or the reason for which there is none.
+    /// State of PostgreSQL, or the reason why it is unavailable.
     pub state: String,
-    /// Timeline; `None`: unknown.
+    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
-    /// Lag behind the leader in bytes; `None` for the leader and where it is unknown.
+    /// Replication lag in bytes; `None` for the leader or if unknown.
     pub lag_bytes: Option<u64>,
-    /// The node's own sentence about its state; may be empty.
+    /// The node's own status message; may be empty.
     pub sentence: String,
-    /// Progress of a copy; `None`: no copy is made.
+    /// Progress of the replica build, if one is running.
     pub build: Option<Build>,
 }
 
-/// The latest answers of all nodes.
+/// The latest response of each node.
 pub struct Picture {
     names: Vec<String>,
     ports: Vec<u16>,
     latest: Vec<Seen>,
-    /// By node: true when it has answered at least once.
+    /// For each node, whether it has responded at least once.
     known: Vec<bool>,
-    /// Name of the last leader; `None` before the first.
+    /// Name of the most recent leader; `None` until there has been one.
     led: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Picture {
         }
     }
 
-    /// Replaces what was known of that node; a sentence when another node leads than before.
+    /// Records a node's latest poll result. Returns a message if the leader has changed.
     pub fn take(&mut self, seen: Seen) -> Option<String> {
         let node = seen.node;
         self.known[node] |= seen.own.is_some();
@@ -64,7 +64,8 @@ impl Picture {
         before.filter(|before| *before != leader).map(|_| format!("{leader} leads now{on}."))
     }
 
-    /// The node that is writable, as it and its own view of the cluster agree.
+    /// Returns the writable node: one that reports itself as a running primary and as the leader in
+    /// its view of the cluster.
     pub fn leader(&self) -> Option<&str> {
         let leads = |seen: &&Seen| {
             let name = &self.names[seen.node];
@@ -72,13 +73,13 @@ impl Picture {
             own.is_some_and(|own| own.role == "primary" && own.state == "running")
                 && seen.members.iter().any(|m| m.name == *name && m.role == "leader")
         };
-        // Of two such nodes the one on the later timeline leads: the other has not noticed its end
-        // yet.
+        // If two nodes qualify, the node on the later timeline is the leader. The other node has
+        // not yet noticed that it was replaced.
         let timeline = |seen: &&Seen| seen.own.as_ref().and_then(|own| own.timeline);
         self.latest.iter().filter(leads).max_by_key(timeline).map(|s| self.names[s.node].as_str())
     }
 
-    /// True when one node leads and all others stream.
+    /// Returns true if there is a leader and all other nodes are streaming.
     pub fn is_complete(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         self.names.iter().all(|name| {
@@ -86,7 +87,7 @@ impl Picture {
         })
     }
 
-    /// Rows of the table; `daemons` and rows are in the order of the plan.
+    /// Returns the rows of the table. Both `daemons` and the rows are in plan order.
     pub fn rows(&self, daemons: &[DaemonView]) -> Vec<Row> {
         daemons.iter().enumerate().map(|(node, daemon)| self.row(node, *daemon)).collect()
     }
@@ -123,7 +124,7 @@ impl Picture {
         row
     }
 
-    /// A member in the answer of the leader, else in that of any node.
+    /// Looks up a member in the leader's response, or else in any other node's response.
     fn member(&self, name: &str) -> Option<&Member> {
         let of = |seen: &Seen| seen.members.iter().position(|m| m.name == name);
         let leader = self.leader().and_then(|leader| self.names.iter().position(|n| n == leader));

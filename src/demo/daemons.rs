@@ -1,7 +1,9 @@
-//! The daemons as child processes: started, started again when they die, stopped together.
+//! Runs the daemons as child processes: starts them, restarts them when they exit, and stops them
+//! together.
 //!
-//! Each is in a process group of its own, so that Ctrl-C reaches only the demo, which then stops
-//! them in good order; and each gets SIGTERM from the kernel should the demo itself be killed.
+//! Each daemon has a separate process group, so that Ctrl-C reaches only the demo, which then shuts
+//! the daemons down gracefully. If the demo itself is killed, the kernel sends SIGTERM to each
+//! daemon.
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,12 +16,12 @@ use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal
 
 use super::plan::Plan;
 
-/// Waits before a daemon is started again: doubled with every early end.
+/// Initial delay before a daemon is restarted. It doubles with every early exit.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A daemon that lived this long starts with the shortest pause again.
+/// Uptime after which a daemon's restart delay is reset to the minimum.
 const SETTLED: Duration = Duration::from_secs(30);
-/// A log longer than this at a start is set aside as `surus.log.1`.
+/// A log file larger than this at startup is rotated to `surus.log.1`.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
 /// One node's daemon.
@@ -29,12 +31,12 @@ struct Daemon {
     log: PathBuf,
     child: Option<Child>,
     started: Instant,
-    /// Time of the next start; used while there is no child.
+    /// Time of the next start. Used only while no child process is running.
     due: Instant,
     ends_in_a_row: u32,
 }
 
-/// State of a daemon for the table.
+/// The state of a daemon as shown in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DaemonView {
     Runs { pid: u32 },
@@ -48,7 +50,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// A fleet for the plan; no daemon runs before the first [`Fleet::tend`].
+    /// Creates the fleet for a plan. No daemon is started until the fleet is first supervised.
     pub fn new(plan: &Plan, program: PathBuf) -> Fleet {
         let now = Instant::now();
         let daemon = |node: String| Daemon {
@@ -63,7 +65,7 @@ impl Fleet {
         Fleet { program, daemons: plan.names().into_iter().map(daemon).collect() }
     }
 
-    /// States of all daemons, in the order of the plan's nodes.
+    /// Returns the states of all daemons, in the order of the plan's nodes.
     pub fn daemons(&self, now: Instant) -> Vec<DaemonView> {
         let view = |daemon: &Daemon| match &daemon.child {
             Some(child) => DaemonView::Runs { pid: child.id() },
@@ -74,13 +76,14 @@ impl Fleet {
         self.daemons.iter().map(view).collect()
     }
 
-    /// A node whose daemon has ended `starts` times in a row.
+    /// Returns a node whose daemon has exited at least `starts` times in a row.
     pub fn hopeless(&self, starts: u32) -> Option<&str> {
         let found = self.daemons.iter().find(|daemon| daemon.ends_in_a_row >= starts);
         found.map(|daemon| daemon.node.as_str())
     }
 
-    /// Detects ended daemons and starts due ones; returns a sentence for each event to report.
+    /// Reaps exited daemons and starts those that are due. Returns a message for each event to
+    /// report.
     pub fn tend(&mut self, now: Instant) -> Vec<String> {
         let program = &self.program;
         let tend = |daemon: &mut Daemon| match daemon.ended() {
@@ -91,7 +94,7 @@ impl Fleet {
         self.daemons.iter_mut().filter_map(tend).collect()
     }
 
-    /// Asks all of them at once to stop in good order.
+    /// Sends SIGTERM to all daemons to request a graceful shutdown.
     pub fn terminate(&self) {
         for child in self.daemons.iter().filter_map(|daemon| daemon.child.as_ref()) {
             signal(child, Signal::TERM);
@@ -105,7 +108,7 @@ impl Fleet {
         self.daemons.iter().all(|daemon| daemon.child.is_none())
     }
 
-    /// Kills all remaining daemons; true if there was one.
+    /// Kills all remaining daemons. Returns true if there were any.
     pub fn kill(&mut self) -> bool {
         let mut forced = false;
         for daemon in &mut self.daemons {
@@ -127,7 +130,7 @@ impl Drop for Fleet {
 }
 
 impl Daemon {
-    /// Exit status of a child that has ended, returned once.
+    /// Returns the exit status if the child has exited. Each status is returned only once.
     fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok().flatten()?;
         self.child = None;
@@ -152,7 +155,7 @@ impl Daemon {
         (PAUSE_MIN * 2_u32.pow(doublings)).min(PAUSE_MAX)
     }
 
-    /// Starts the daemon; returns a sentence when that failed, or was not the first start.
+    /// Starts the daemon. Returns a message if the start failed or was a restart.
     fn start(&mut self, program: &Path, now: Instant) -> Option<String> {
         self.started = now;
         match spawn(program, &self.config, &self.log) {
@@ -182,7 +185,7 @@ fn spawn(program: &Path, config: &Path, log: &Path) -> std::io::Result<Child> {
     let mut command = Command::new(program);
     command.arg("run").arg(config).stdin(Stdio::null());
     command.stdout(output.try_clone()?).stderr(output).process_group(0);
-    // The user's own settings are for other clusters than this one.
+    // The user's environment settings are meant for other clusters.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("PATRONI_") || text.starts_with("PG") || text == "NOTIFY_SOCKET" {
@@ -203,7 +206,8 @@ fn open_log(log: &Path) -> std::io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(log)
 }
 
-/// `was killed (signal 9)`, or the exit code and the last line of the log.
+/// Describes how a daemon exited: `was killed (signal 9)`, or the exit code and the last line of
+/// its log.
 fn how(status: ExitStatus, log: &Path) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("was killed (signal {signal})"),
@@ -215,7 +219,7 @@ fn how(status: ExitStatus, log: &Path) -> String {
     }
 }
 
-/// The last line of a log that may be long, cut to fit on a screen.
+/// Returns the last line of a possibly large log file, truncated to fit on the screen.
 fn last_line(log: &Path) -> Option<String> {
     let mut file = File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
@@ -231,7 +235,8 @@ fn last_line(log: &Path) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Else one that is killed now and then would be started later each time, and end the demo at last.
+    /// Otherwise a daemon that is killed occasionally would be restarted later each time and would
+    /// eventually terminate the demo.
     #[test]
     fn a_daemon_that_lived_long_is_started_again_soon() {
         let (now, nowhere) = (Instant::now(), PathBuf::from("/nowhere"));

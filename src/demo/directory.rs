@@ -1,7 +1,7 @@
-//! The demo's directory: checks before a start, and the files that are created.
+//! Prepares the demo directory: runs the startup checks and creates the files.
 //!
-//! All checks run before anything is created; files of a start that then failed are removed again.
-//! Only a directory with our marker is ever emptied.
+//! All checks run before anything is created, and the files of a failed start are removed. Only a
+//! directory that contains the demo's marker file is ever emptied.
 use std::fs::{self, File, OpenOptions};
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -20,15 +20,15 @@ mod files;
 
 use files::{establish, remove_cluster};
 
-/// Carries the plan of the cluster, and the lock of the demo that runs it.
+/// The marker file. It stores the cluster's plan and is locked by the running demo.
 const MARKER: &str = ".surus-demo";
 const PASSWORDS: &str = "passwords.json";
 
-/// Three fresh clusters with some WAL need about 200 MiB; with less than this the demo refuses to
-/// start.
+/// Minimum free disk space for the demo to start. Three new data directories with some WAL need
+/// about 200 MiB.
 const FREE_BYTES_MIN: u64 = 500 << 20;
 
-/// Content of the marker, written at the first start.
+/// Contents of the marker file, written at the first start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Marker {
     about: String,
@@ -37,18 +37,18 @@ struct Marker {
     bin_dir: PathBuf,
 }
 
-/// A prepared directory, locked until this is dropped.
+/// A prepared demo directory, which stays locked until this value is dropped.
 pub struct Place {
-    /// The cluster to run in it.
+    /// The cluster to run in the directory.
     pub plan: Plan,
-    /// Preparations to report, one sentence each.
+    /// Messages about the preparation steps that were taken.
     pub notes: Vec<String>,
     default_dir: bool,
     _lock: File,
 }
 
 impl Place {
-    /// Runs all checks, then creates the files. An error is one sentence, and leaves no files.
+    /// Runs all checks and then creates the files. On error, no files are left behind.
     pub fn prepare(args: &DemoArgs) -> Result<Place> {
         check_arguments(args)?;
         let dir = std::path::absolute(match &args.dir {
@@ -76,7 +76,8 @@ impl Place {
         Ok(Place { plan, notes, default_dir: args.dir.is_none(), _lock: lock })
     }
 
-    /// Argument of `surus demo` that selects this directory again; empty for the default one.
+    /// Returns the `surus demo` argument that selects this directory, or an empty string for the
+    /// default directory.
     pub fn dir_argument(&self) -> String {
         let dir = self.plan.dir.display();
         if self.default_dir { String::new() } else { format!(" --dir {dir}") }
@@ -105,7 +106,8 @@ fn default_dir() -> Result<PathBuf> {
         .context("neither XDG_STATE_HOME nor HOME is set; say where with --dir")
 }
 
-/// The marker of a demo that was here before, locked; `None` for a new or an empty directory.
+/// Locks and reads the marker file of an earlier demo. Returns `None` for a missing or empty
+/// directory.
 fn existing(dir: &Path) -> Result<Option<(File, Marker)>> {
     let path = dir.join(MARKER);
     match OpenOptions::new().read(true).write(true).open(&path) {
@@ -135,14 +137,14 @@ fn lock(file: &File, dir: &Path) -> Result<()> {
         .with_context(|| format!("another `surus demo` runs in {}", dir.display()))
 }
 
-/// Account that PostgreSQL runs as; `None` when that is our own.
+/// Returns the OS user that PostgreSQL runs as, or `None` if it runs as the current user.
 fn postgres_account() -> Result<Option<Account>> {
     let root = rustix::process::geteuid().is_root();
     root.then(|| Account::by_name("postgres").map_err(Error::msg)).transpose()
 }
 
-/// Checks that the directory is writable, has enough free space, and can be entered by PostgreSQL's
-/// account.
+/// Checks that the directory is writable, has enough free space, and is accessible to the OS user
+/// that runs PostgreSQL.
 fn check_reachable(dir: &Path, owner: Option<&Account>) -> Result<()> {
     let ground = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     ensure!(ground.is_dir(), "{} is not a directory; choose another --dir", ground.display());
@@ -180,7 +182,7 @@ fn may_enter(directory: &fs::Metadata, owner: &Account) -> bool {
     directory.mode() & bit != 0
 }
 
-/// Makes the plan; that of the first start is kept, and only nodes can be added later.
+/// Builds the plan. The plan of the first start is retained; later starts can only add nodes.
 fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
     let wanted_ports = args.base_port.map(Ports::from_base);
     if let Some(marker) = kept {
@@ -214,7 +216,8 @@ fn plan(args: &DemoArgs, dir: &Path, kept: Option<&Marker>) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Stops daemons of an earlier demo, and its PostgreSQL servers if their data is to be removed.
+/// Stops the daemons of an earlier demo, and also its PostgreSQL servers if their data will be
+/// removed.
 fn clear_the_way(plan: &Plan, marker: &Marker, fresh: bool) -> Vec<String> {
     let earlier = Plan { nodes: marker.nodes.max(plan.nodes), ..plan.clone() };
     let mut notes: Vec<String> = orphans::stop_daemons(&earlier).into_iter().collect();

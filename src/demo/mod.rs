@@ -1,8 +1,9 @@
-//! `surus demo`: a whole cluster on this machine, for experiments.
+//! `surus demo`: runs a complete cluster on this machine for experiments.
 //!
-//! It starts nothing special: every node is this same executable with `run` and a configuration
-//! file that could stand on a server of its own. What the demo knows, it asks over REST, as any
-//! operator's tool would. All that it makes lies in one directory, and starting again resumes it.
+//! Each node is this same executable, started with `run` and a configuration file that would also
+//! work on a dedicated server. The demo gets its information from the REST API, like any operator
+//! tool. All of its files are stored in one directory, and starting the demo again resumes the
+//! cluster.
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -27,38 +28,41 @@ use screen::Screen;
 use signals::Signals;
 use watch::Watch;
 
-/// Interval at which processes are checked and the screen is drawn.
+/// Interval at which the processes are checked and the screen is redrawn.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Time for an orderly stop, as PostgreSQL may have to write a checkpoint; then the daemons are
-/// killed.
+/// Timeout for a graceful shutdown, which may include a PostgreSQL checkpoint. The daemons are
+/// killed when it expires.
 const STOP_WAIT: Duration = Duration::from_secs(60);
 
-/// Early ends of a daemon in a row after which a first start has failed.
+/// Number of consecutive early exits of a daemon after which the initial startup is considered
+/// failed.
 const STARTS_MAX: u32 = 5;
 
 /// Arguments of `surus demo`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct DemoArgs {
-    /// Number of nodes, 1 to 9 (3 unless the directory already holds a cluster).
+    /// Number of nodes, 1 to 9 (default: 3, unless the directory already contains a cluster).
     #[arg(long)]
     pub nodes: Option<u16>,
-    /// Directory for everything: configuration, data, logs. [default: /var/lib/surus-demo for root,
-    /// else $XDG_STATE_HOME/surus-demo or ~/.local/state/surus-demo]
+    /// Directory for the configuration, data and logs. [default: /var/lib/surus-demo for root,
+    /// otherwise $XDG_STATE_HOME/surus-demo or ~/.local/state/surus-demo]
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// First PostgreSQL port; REST begins 10 above, Raft 20 above. [default: 5442, 8018, 2390]
+    /// First PostgreSQL port; REST API ports start at this port + 10 and Raft ports at this
+    /// port + 20. [default: 5442, 8018, 2390]
     #[arg(long)]
     pub base_port: Option<u16>,
-    /// Remove an earlier demo cluster in the directory first.
+    /// Remove any existing demo cluster from the directory first.
     #[arg(long)]
     pub fresh: bool,
-    /// Directory of initdb, postgres and the others. [default: PATH, then the usual places]
+    /// Directory that contains the PostgreSQL binaries (initdb, postgres and so on). [default:
+    /// PATH, then the standard installation directories]
     #[arg(long)]
     pub bin_dir: Option<PathBuf>,
 }
 
-/// Runs the demo until a signal stops it; returns the exit code.
+/// Runs the demo until a signal stops it, and returns the exit code.
 pub fn run(args: DemoArgs) -> i32 {
     let program = std::env::current_exe().context("cannot find this executable again");
     match program.and_then(|program| run_with(args, program)) {
@@ -70,7 +74,8 @@ pub fn run(args: DemoArgs) -> i32 {
     }
 }
 
-/// As [`run`], with another daemon in place of this executable: tests use a fake one.
+/// Like [`run`], but starts `program` as the daemon instead of this executable. Tests use it with a
+/// fake daemon.
 pub fn run_with(args: DemoArgs, program: PathBuf) -> Result<i32> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -86,7 +91,7 @@ pub fn run_with(args: DemoArgs, program: PathBuf) -> Result<i32> {
     })
 }
 
-/// Parts of a running demo.
+/// The state of a running demo.
 struct Demo {
     place: Place,
     fleet: Fleet,
@@ -118,7 +123,7 @@ impl Demo {
         })
     }
 
-    /// Runs the demo until a signal stops it, or the first start has failed.
+    /// Supervises the nodes until a signal arrives or the initial startup fails.
     async fn attend(&mut self, signals: &mut Signals) -> Result<i32> {
         loop {
             for line in self.fleet.tend(Instant::now()) {
@@ -156,7 +161,7 @@ impl Demo {
         self.screen.show(&rows, self.complete_told);
     }
 
-    /// Stops all nodes at once; after a second signal, or [`STOP_WAIT`], they are killed.
+    /// Stops all nodes concurrently. They are killed after a second signal or after [`STOP_WAIT`].
     async fn stop(&mut self, signals: &mut Signals) -> Result<i32> {
         self.screen.close();
         self.screen.say(&format!("Stopping {} nodes…", self.place.plan.nodes));
@@ -194,7 +199,7 @@ fn ending(dir_argument: &str) -> String {
 mod tests {
     use super::*;
 
-    /// After `scripts/demo` the shell knew no `surus`.
+    /// When the demo is started by `scripts/demo`, `surus` is not on the shell's PATH.
     #[test]
     fn the_next_start_is_named_as_the_shell_finds_it() {
         let program = std::env::args().next().expect("a test has a file");

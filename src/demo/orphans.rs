@@ -1,7 +1,8 @@
-//! Processes of this directory that an earlier demo, or a killed daemon, has left running.
+//! Finds and stops orphaned processes of the demo directory that an earlier demo or a killed daemon
+//! left running.
 //!
-//! Nothing is found by name alone: a daemon is recognised by the configuration file in its
-//! arguments, a PostgreSQL by the data directory it stands in.
+//! Processes are never matched by name alone. A daemon is identified by the configuration file in
+//! its arguments, and a postmaster by its working directory.
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,12 +11,12 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::plan::Plan;
 
-/// Time for a fast shutdown of PostgreSQL before the immediate one.
+/// Timeout for a fast shutdown of PostgreSQL, after which an immediate shutdown is requested.
 const SERVER_WAIT: Duration = Duration::from_secs(20);
-/// Time for the orderly stop of a daemon.
+/// Timeout for the graceful shutdown of a daemon.
 const DAEMON_WAIT: Duration = Duration::from_secs(60);
 
-/// Daemons that run with one of this plan's configuration files.
+/// Returns the daemons that run with one of this plan's configuration files.
 pub fn daemons(plan: &Plan) -> Vec<Pid> {
     let configs: Vec<Vec<u8>> = plan
         .names()
@@ -33,7 +34,7 @@ fn runs_one_of(pid: i32, configs: &[Vec<u8>]) -> bool {
     words.windows(2).any(|pair| pair[0] == b"run" && configs.iter().any(|c| c == pair[1]))
 }
 
-/// Ends daemons of an earlier demo in good order; one sentence if there were any.
+/// Gracefully stops the daemons of an earlier demo. Returns a message if there were any.
 pub fn stop_daemons(plan: &Plan) -> Option<String> {
     let found = daemons(plan);
     if found.is_empty() {
@@ -43,7 +44,7 @@ pub fn stop_daemons(plan: &Plan) -> Option<String> {
     Some(format!("Ended {} daemon(s) that an earlier demo had left running.", found.len()))
 }
 
-/// The postmaster of this data directory, if one is alive.
+/// Returns the postmaster of this data directory if it is running.
 pub fn postmaster(data: &Path) -> Option<Pid> {
     let text = fs::read_to_string(data.join("postmaster.pid")).ok()?;
     let pid: i32 = text.lines().next()?.trim().parse().ok()?;
@@ -51,7 +52,8 @@ pub fn postmaster(data: &Path) -> Option<Pid> {
     (stands_in == data.canonicalize().ok()?).then(|| Pid::from_raw(pid)).flatten()
 }
 
-/// Ends every PostgreSQL whose daemon is no longer there to do it; one sentence for each.
+/// Stops every PostgreSQL server whose daemon is no longer running. Returns a message for each
+/// server.
 pub fn stop_servers(plan: &Plan) -> Vec<String> {
     let names = plan.names();
     let alive = names.iter().filter_map(|node| Some((node, postmaster(&plan.data(node))?)));
@@ -61,7 +63,7 @@ pub fn stop_servers(plan: &Plan) -> Vec<String> {
     nodes.iter().map(|node| format!("Stopped the PostgreSQL that {node}'s daemon left.")).collect()
 }
 
-/// Signals all of them, then waits until none is left or the time is over.
+/// Signals all the processes and waits until they have exited or the timeout expires.
 fn end(pids: &[Pid], signal: Signal, wait: Duration) {
     for pid in pids {
         let _ = kill_process(*pid, signal);
@@ -72,7 +74,8 @@ fn end(pids: &[Pid], signal: Signal, wait: Duration) {
     }
 }
 
-/// A process that has ended but was not reaped (some containers' init never does) is not alive.
+/// Returns true if the process is running. A zombie is treated as dead, because the init process of
+/// some containers never reaps it.
 fn is_alive(pid: Pid) -> bool {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
     stat.is_ok_and(|text| {

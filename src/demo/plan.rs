@@ -1,23 +1,23 @@
-//! The demo's plan: nodes, ports, files, and each node's configuration.
+//! The demo's plan: its nodes, ports and files, and each node's configuration.
 //!
-//! The configuration is ordinary: the file of a node on a server of its own has the same keys.
+//! The generated configuration uses the same keys as that of a node on a dedicated server.
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// More nodes than this would need wider gaps between the three ranges of ports.
+/// Maximum number of nodes. More nodes would need wider gaps between the three port ranges.
 pub const NODES_MAX: u16 = 9;
 
 /// The first port of each range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
-    /// First port of PostgreSQL.
+    /// First PostgreSQL port.
     pub postgresql: u16,
-    /// First port of the REST interfaces.
+    /// First REST API port.
     pub rest: u16,
-    /// First port of Raft.
+    /// First Raft port.
     pub raft: u16,
 }
 
@@ -28,28 +28,28 @@ impl Default for Ports {
 }
 
 impl Ports {
-    /// All three ranges next to each other; `base` must leave room for them below 65536.
+    /// Returns three adjacent port ranges starting at `base`. All ranges must fit below 65536.
     pub fn from_base(base: u16) -> Ports {
         Ports { postgresql: base, rest: base + 10, raft: base + 20 }
     }
 }
 
-/// Random passwords, drawn once per demo directory and shared by all nodes.
+/// Random passwords, generated once per demo directory and shared by all nodes.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Passwords {
-    /// Of the role `postgres`.
+    /// Password of the `postgres` role.
     pub superuser: String,
-    /// Of the role `replicator`.
+    /// Password of the `replicator` role.
     pub replication: String,
-    /// Of the role `rewinder`.
+    /// Password of the `rewinder` role.
     pub rewind: String,
-    /// Of the user `surus` of the REST interfaces.
+    /// Password of the REST API user `surus`.
     pub restapi: String,
     /// `raft.password` of all nodes.
     pub raft: String,
 }
 
-/// The whole cluster as values.
+/// A complete description of the demo cluster.
 #[derive(Clone)]
 pub struct Plan {
     /// The demo directory.
@@ -58,16 +58,16 @@ pub struct Plan {
     pub nodes: u16,
     /// Ports of the first node.
     pub ports: Ports,
-    /// Directory of PostgreSQL's programs; `None` only until it is found.
+    /// Directory of the PostgreSQL binaries; `None` only until it has been found.
     pub bin_dir: Option<PathBuf>,
-    /// Major version of the programs in `bin_dir`.
+    /// Major version of the binaries in `bin_dir`.
     pub version: u32,
     /// Passwords of all nodes.
     pub passwords: Passwords,
 }
 
 impl Plan {
-    /// `n1`, `n2`, … in the order of their ports.
+    /// Returns the node names `n1`, `n2`, … in port order.
     pub fn names(&self) -> Vec<String> {
         (1..=self.nodes).map(|k| format!("n{k}")).collect()
     }
@@ -88,13 +88,13 @@ impl Plan {
         self.node_dir(node).join("surus.log")
     }
 
-    /// Port of the `k`th node, counted from 0, in each range.
+    /// Returns the ports of the node with zero-based index `k`.
     pub fn ports_of(&self, k: u16) -> Ports {
         let Ports { postgresql, rest, raft } = self.ports;
         Ports { postgresql: postgresql + k, rest: rest + k, raft: raft + k }
     }
 
-    /// Commands to try, shown once the cluster is complete.
+    /// Returns suggested commands, which are shown once all nodes are up.
     pub fn invitation(&self) -> String {
         let hosts = vec!["127.0.0.1"; usize::from(self.nodes)].join(",");
         let ports: Vec<String> =
@@ -110,7 +110,7 @@ impl Plan {
         )
     }
 
-    /// The text of a node's `surus.yml`.
+    /// Returns the contents of a node's `surus.yml`.
     pub fn yaml(&self, k: u16) -> Result<String> {
         let body = serde_saphyr::to_string(&self.configuration(k))
             .context("cannot write the configuration as YAML")?;
@@ -154,8 +154,8 @@ impl Plan {
                 "replication": login("replicator", &self.passwords.replication),
                 "rewind": login("rewinder", &self.passwords.rewind),
             },
-            // The distribution's socket directory may be closed to this account, and TCP is enough
-            // here.
+            // This OS user may not have access to the distribution's socket directory, and TCP is
+            // sufficient for the demo.
             "parameters": { "unix_socket_directories": "" },
         });
         if let Some(dir) = &self.bin_dir {
@@ -165,7 +165,8 @@ impl Plan {
     }
 }
 
-/// This program as it was called: `scripts/demo` installs it nowhere.
+/// Returns the path by which this program was invoked, because `scripts/demo` does not install it
+/// on PATH.
 pub fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "surus".into())
 }
@@ -174,7 +175,8 @@ fn login(username: &str, password: &str) -> Value {
     json!({ "username": username, "password": password })
 }
 
-/// The `bootstrap` section. Timings are the defaults, so that the demo behaves as any cluster.
+/// Returns the `bootstrap` section. It keeps the default timings, so that the demo behaves like any
+/// other cluster.
 fn bootstrap() -> Value {
     json!({
         "dcs": {
@@ -198,7 +200,7 @@ fn bootstrap() -> Value {
     })
 }
 
-/// 32 hexadecimal digits from the kernel.
+/// Generates a password of 32 hexadecimal digits from the kernel's random source.
 pub fn draw_password() -> Result<String> {
     use std::io::Read;
     let mut bytes = [0; 16];
@@ -219,7 +221,7 @@ impl Passwords {
         })
     }
 
-    /// Reads the passwords of a directory; `None` where it has none yet.
+    /// Reads the passwords file. Returns `None` if it does not exist yet.
     pub fn load(path: &Path) -> Result<Option<Passwords>> {
         match std::fs::read(path) {
             Ok(bytes) => serde_json::from_slice(&bytes)

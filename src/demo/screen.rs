@@ -1,7 +1,8 @@
-//! The screen: bars while nodes start, then one table that stays current.
+//! Renders the demo's output: progress bars while the nodes start, and then a continuously updated
+//! table.
 //!
-//! On a terminal both are drawn in place. Elsewhere a line or a table is printed when a role,
-//! state, timeline or phase has changed.
+//! On a terminal, both are redrawn in place. Otherwise a line or a table is printed whenever a
+//! role, state, timeline or phase changes.
 use std::io::{IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table, presets};
@@ -11,10 +12,10 @@ use super::cluster_view::Row;
 use super::daemons::DaemonView;
 use super::plan::Plan;
 
-/// Output on a terminal, or as plain lines.
+/// The demo's output, either redrawn on a terminal or printed as plain lines.
 pub struct Screen {
     live: Option<Live>,
-    /// Keys of the rows that were printed last.
+    /// Keys of the most recently printed rows.
     printed: Vec<String>,
 }
 
@@ -30,7 +31,7 @@ impl Screen {
         Screen { live, printed: Vec::new() }
     }
 
-    /// Prints lines that stay on the screen.
+    /// Prints a message that stays on the screen.
     pub fn say(&mut self, line: &str) {
         match &self.live {
             Some(live) => drop(live.all.println(line)),
@@ -38,7 +39,8 @@ impl Screen {
         }
     }
 
-    /// Shows the rows; `complete`: all nodes have been up once, so the table replaces the bars.
+    /// Shows the rows. If `complete` is true, all nodes have been up at least once and the table
+    /// replaces the progress bars.
     pub fn show(&mut self, rows: &[Row], complete: bool) {
         match &mut self.live {
             Some(live) if complete => live.table(rows),
@@ -47,7 +49,7 @@ impl Screen {
         }
     }
 
-    /// Leaves the last table on the screen and draws no more.
+    /// Stops redrawing and leaves the last table on the screen.
     pub fn close(&mut self) {
         if let Some(live) = self.live.take() {
             for bar in live.nodes.iter().chain(&live.table) {
@@ -74,12 +76,13 @@ impl Screen {
     }
 }
 
-/// Standard output may be gone (a closed terminal, `| head`): the cluster is still to be stopped.
+/// Prints a line and ignores errors. Standard output may be closed (a closed terminal, `| head`),
+/// and the cluster must still be stopped.
 fn print(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Key of a row: it is printed again when this changes.
+/// Returns the key of a row. The row is printed again when its key changes.
 fn key(row: &Row, complete: bool) -> String {
     let phase = row.build.as_ref().map(|build| build.phase.as_str()).unwrap_or_default();
     let runs = matches!(row.daemon, DaemonView::Runs { .. });
@@ -127,7 +130,8 @@ fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("the templates in this file are well formed")
 }
 
-/// `creating replica: 12.0 MiB of 40.0 MiB, 30.0 MiB/s (basebackup, copying)`.
+/// Formats a node's progress, for example `creating replica: 12.0 MiB of 40.0 MiB, 30.0 MiB/s
+/// (basebackup, copying)`.
 fn progress(row: &Row) -> String {
     let mut words = vec![[row.role.as_str(), row.state.as_str()].join(" ").trim().to_string()];
     match &row.build {
@@ -135,7 +139,7 @@ fn progress(row: &Row) -> String {
             let done = BinaryBytes(build.bytes_done);
             let speed = BinaryBytes(build.bytes_per_second);
             let how = format!("({}, {})", build.method, build.phase);
-            // Before it is known how much there is, nothing is said of it.
+            // The total size is omitted until it is known.
             words.push(match (build.bytes_done, build.bytes_total) {
                 (0, 0) => how,
                 (_, 0) => format!("{done} so far {how}"),
@@ -148,9 +152,9 @@ fn progress(row: &Row) -> String {
     words.join(": ")
 }
 
-/// Width of the terminal that standard output is.
+/// Returns the width of the terminal on standard output.
 fn columns() -> Option<u16> {
-    // SAFETY: the structure is plain numbers, and the call writes nothing but it.
+    // SAFETY: the structure contains only integers, and the call writes only to that structure.
     let size = unsafe {
         let mut size: libc::winsize = std::mem::zeroed();
         (libc::ioctl(libc::STDOUT_FILENO, libc::TIOCGWINSZ, &mut size) == 0).then_some(size)
@@ -158,7 +162,7 @@ fn columns() -> Option<u16> {
     size.map(|size| size.ws_col).filter(|columns| *columns > 0)
 }
 
-/// The rows as a table, folded to `width` columns where that is given.
+/// Formats the rows as a table, wrapped to `width` columns if given.
 fn table(rows: &[Row], width: Option<u16>) -> String {
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED);

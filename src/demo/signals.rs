@@ -4,7 +4,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Ctrl-C, SIGTERM, and a terminal that is closed.
+/// Listeners for Ctrl-C, SIGTERM and terminal hangup.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -12,7 +12,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on these signals no longer end the process. Needs a tokio runtime.
+    /// Installs the handlers, so that these signals no longer terminate the process. Requires a
+    /// tokio runtime.
     pub fn listen() -> Result<Signals> {
         let on = |kind| signal(kind).context("cannot listen for signals");
         Ok(Signals {
@@ -22,7 +23,7 @@ impl Signals {
         })
     }
 
-    /// True as soon as one arrives, false after `wait`.
+    /// Returns true as soon as a signal arrives, or false after `wait`.
     pub async fn stop_within(&mut self, wait: Duration) -> bool {
         tokio::select! {
             _ = self.interrupt.recv() => true,

@@ -1,7 +1,7 @@
-//! Polls every node over REST, one thread per node, and parses the answers.
+//! Polls the REST API of every node, with one thread per node, and parses the responses.
 //!
-//! A frozen node holds up only its own thread. Patroni's own keys suffice; the `surus` object
-//! beside them adds details where it is present.
+//! A frozen node blocks only the thread that polls it. Patroni's keys are sufficient; the `surus`
+//! object adds details if it is present.
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -11,51 +11,51 @@ use super::plan::Plan;
 
 const PAUSE: Duration = Duration::from_millis(400);
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// A `/cluster` of nine members has about 4 kB.
+/// Size limit for a response. The `/cluster` response for nine members is about 4 kB.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// Outcome of one poll of one node.
+/// The result of polling one node once.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
-    /// Position in the plan, from 0.
+    /// Zero-based index of the node in the plan.
     pub node: usize,
-    /// Its answer about itself; `None` when it did not answer.
+    /// The node's own status; `None` if it did not respond.
     pub own: Option<Own>,
-    /// Its answer about all members; empty when it did not answer.
+    /// The node's view of all members; empty if it did not respond.
     pub members: Vec<Member>,
 }
 
-/// Parts of `GET /patroni`.
+/// The relevant fields of the `GET /patroni` response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Own {
-    /// PostgreSQL's state in Patroni's words.
+    /// The state of PostgreSQL, in Patroni's terms.
     pub state: String,
-    /// The node's role in Patroni's words.
+    /// The node's role, in Patroni's terms.
     pub role: String,
-    /// Timeline; `None`: unknown.
+    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
-    /// `streaming` or `in archive recovery`; `None` on a primary and where neither holds.
+    /// `streaming` or `in archive recovery`; `None` on a primary or if neither applies.
     pub replication_state: Option<String>,
-    /// State of its `node` flow; empty where Patroni itself answers.
+    /// State of the `node` flow; empty if the response comes from Patroni.
     pub node_state: String,
-    /// The HA cycle's sentence; empty where Patroni itself answers.
+    /// Status message of the HA loop; empty if the response comes from Patroni.
     pub sentence: String,
-    /// Progress of a copy; `None`: no copy is made.
+    /// Progress of the replica build, if one is running.
     pub build: Option<Build>,
 }
 
-/// Progress of a replica's copy.
+/// Progress of a replica build.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Build {
-    /// Name of the replica method.
+    /// Name of the replica creation method.
     pub method: String,
     /// Phase of the build, such as `copying`.
     pub phase: String,
     /// Bytes copied so far.
     pub bytes_done: u64,
-    /// Bytes to copy; 0: unknown.
+    /// Total bytes to copy; 0 if unknown.
     pub bytes_total: u64,
-    /// Average speed; 0: unknown.
+    /// Average transfer rate; 0 if unknown.
     pub bytes_per_second: u64,
 }
 
@@ -64,17 +64,17 @@ pub struct Build {
 pub struct Member {
     /// Name of the member.
     pub name: String,
-    /// Its role in Patroni's words.
+    /// The member's role, in Patroni's terms.
     pub role: String,
-    /// Its state in Patroni's words.
+    /// The member's state, in Patroni's terms.
     pub state: String,
-    /// Timeline; `None`: unknown.
+    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
-    /// Lag behind the leader in bytes; `None` for a leader and where it is unknown.
+    /// Replication lag in bytes; `None` for a leader or if unknown.
     pub lag_bytes: Option<u64>,
 }
 
-/// Receiver of all polls; the threads end after it is dropped.
+/// Receives the poll results of all nodes. The polling threads exit after this value is dropped.
 pub struct Watch {
     news: Receiver<Seen>,
 }
@@ -90,7 +90,7 @@ impl Watch {
         Watch { news }
     }
 
-    /// Polls that have arrived since the last call, oldest first; never waits.
+    /// Returns the poll results received since the last call, oldest first. Never blocks.
     pub fn news(&self) -> Vec<Seen> {
         self.news.try_iter().collect()
     }
@@ -176,7 +176,8 @@ mod tests {
         {"name": "n3", "role": "replica", "state": "creating replica", "lag": "unknown"}],
         "scope": "demo"}"#;
 
-    /// Answers as Patroni does: HTTP/1.0, no length, the end is the end of the connection.
+    /// Starts a server that responds like Patroni: HTTP/1.0 without Content-Length, with the body
+    /// ending when the connection closes.
     fn serve(patroni: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");

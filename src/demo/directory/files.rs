@@ -1,4 +1,4 @@
-//! The files of a demo: created at its start, removed by `--fresh` or when that start fails.
+//! Creates the files of a demo at startup, and removes them for `--fresh` or after a failed start.
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -10,7 +10,7 @@ use super::{MARKER, Marker, PASSWORDS, lock};
 use crate::demo::plan::{NODES_MAX, Plan};
 use surus_host::os::account::Account;
 
-/// Removes the files that a demo creates, never the directory's other content.
+/// Removes the files that a demo creates. Other contents of the directory are never removed.
 pub fn remove_cluster(dir: &Path) -> Result<()> {
     for k in 1..=NODES_MAX {
         remove(&dir.join(format!("n{k}")))?;
@@ -30,11 +30,13 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Creates missing files. After a failure the files of this start are removed.
+/// Creates any missing files. If the first start in a directory fails, the files that it created
+/// are removed.
 pub fn establish(plan: &Plan, held: Option<File>, owner: Option<&Account>) -> Result<File> {
     let new = held.is_none();
     let first_made = plan.dir.ancestors().take_while(|path| !path.exists()).last();
-    // Not before: another first start may have begun here since the look, and these would be its files.
+    // Clean up only after claiming the marker file. Another first start may have begun here since
+    // the check, and the files would then belong to that demo.
     let marker = held.map_or_else(|| claim(&plan.dir), Ok)?;
     let made = make(plan, marker, owner);
     if made.is_err() && new {
@@ -45,7 +47,7 @@ pub fn establish(plan: &Plan, held: Option<File>, owner: Option<&Account>) -> Re
     made
 }
 
-/// Makes the marker of a new demo, locked.
+/// Creates and locks the marker file of a new demo.
 fn claim(dir: &Path) -> Result<File> {
     let at = |path: &Path| format!("cannot create {}", path.display());
     fs::create_dir_all(dir).with_context(|| at(dir))?;
@@ -81,7 +83,8 @@ fn write_marker(file: &mut File, plan: &Plan) -> std::io::Result<()> {
     file.write_all(serde_json::to_string_pretty(&marker)?.as_bytes())
 }
 
-/// As root, the node's directory belongs to PostgreSQL's user and its configuration to root.
+/// Creates a node's directories and configuration file. When running as root, the directories are
+/// owned by PostgreSQL's OS user and the configuration file by root.
 fn make_node(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
     let node = format!("n{}", k + 1);
     for dir in [plan.node_dir(&node), plan.data(&node)] {
@@ -97,7 +100,7 @@ fn make_node(plan: &Plan, k: u16, owner: Option<&Account>) -> Result<()> {
     if config.exists() { Ok(()) } else { write_private(&config, &plan.yaml(k)?) }
 }
 
-/// Replaces a file in one step, readable by our account only.
+/// Atomically replaces a file and makes it readable only by the current user.
 fn write_private(path: &Path, text: &str) -> Result<()> {
     let draft = path.with_extension("new");
     let written = File::options().write(true).create(true).truncate(true).mode(0o600).open(&draft);
@@ -123,7 +126,7 @@ mod tests {
         }
     }
 
-    /// Both had found an empty directory.
+    /// Both starts have found an empty directory.
     #[test]
     fn of_two_first_starts_the_later_one_leaves_the_other_alone() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -144,7 +147,7 @@ mod tests {
         }
         let kept = plan.data("n1").join("PG_VERSION");
         fs::write(&kept, "15\n").expect("written");
-        // In the place of a draft.
+        // A directory at the path of the temporary file makes the write fail.
         fs::create_dir(dir.path().join("passwords.new")).expect("made");
         assert!(establish(&plan, Some(held), None).is_err());
         assert!(kept.exists());
