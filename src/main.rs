@@ -1,4 +1,4 @@
-//! The command line of `surus`.
+//! The command-line interface of `surus`.
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use surus::host::guard;
 use surus::tools::{barman, patroni, quorum_loss, rejoin, snapshot, wale};
 use surus::{ctl, demo};
 
-/// Keeps a PostgreSQL cluster alive: Patroni's interfaces, Raft inside.
+/// PostgreSQL high availability with Patroni's interfaces and embedded Raft.
 #[derive(Parser)]
 #[command(name = "surus", version, about)]
 struct Arguments {
@@ -18,17 +18,19 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run the daemon in the foreground with a Patroni-shaped file.
+    /// Run the daemon in the foreground with a Patroni-style configuration file.
     Run {
-        /// The file, or a directory of them; without it PATRONI_CONFIGURATION holds the whole.
+        /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the
+        /// complete configuration.
         #[arg(required_unless_present = "whole")]
         config: Option<PathBuf>,
         #[arg(hide = true, long, env = "PATRONI_CONFIGURATION")]
         whole: Option<String>,
     },
-    /// Print every fault of a configuration with its key and line.
+    /// Print every error in a configuration with its key and line.
     Validate {
-        /// The file, or a directory of them; without it PATRONI_CONFIGURATION holds the whole.
+        /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the
+        /// complete configuration.
         #[arg(required_unless_present = "whole")]
         config: Option<PathBuf>,
         #[arg(hide = true, long, env = "PATRONI_CONFIGURATION")]
@@ -36,54 +38,60 @@ enum Task {
         /// Do not check whether the ports are free.
         #[arg(short, long)]
         ignore_listen_port: bool,
-        /// Print the configuration as it was read, the environment included, without its secrets.
+        /// Print the effective configuration, including environment overrides, with secrets
+        /// redacted.
         #[arg(short, long)]
         print: bool,
     },
-    /// The operator's commands, as patronictl has them.
+    /// Administer a cluster with patronictl-compatible commands.
     #[command(disable_help_flag = true)]
     Ctl {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<OsString>,
     },
-    /// Show what is at risk, the most urgent first, and what to do about it.
+    /// Report risks and their remedies, most urgent first.
     Doctor(ctl::DoctorAlone),
-    /// Show a node's whole state: for people, or with --json for programs.
+    /// Show the complete state of a node, as text or with --json as JSON.
     #[command(disable_help_flag = true)]
     Dump {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<OsString>,
     },
-    /// The built-in statecharts, or any file: list, check, draw, step.
+    /// List, validate, draw or step through the built-in statecharts or a chart file.
     #[command(subcommand)]
     Chart(ctl::command::chart::ChartCommand),
-    /// Show what the creation of a cluster would do.
+    /// Show what bootstrapping a cluster would do.
     #[command(subcommand)]
     Bootstrap(ctl::command::bootstrap::BootstrapCommand),
-    /// The majority is lost for ever: make this stopped node the cluster's only voter.
+    /// Recover from the permanent loss of the Raft majority by making this stopped node the only
+    /// voter.
     Recover(quorum_loss::RecoverArgs),
-    /// Make this stopped node a new member: it was removed, left behind by a recovery, or restored from a backup.
+    /// Make this stopped node a new member after it was removed, excluded by a recovery, or
+    /// restored from a backup.
     Rejoin(rejoin::RejoinArgs),
-    /// Copies of the cluster's state (configuration, history, slots), without PostgreSQL's data: save, show, restore.
+    /// Save, show or restore a snapshot of the cluster state (configuration, history, slots),
+    /// without PostgreSQL data.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// A replica method: the latest WAL-E backup, unless too much WAL was written since.
+    /// Replica creation method that restores the latest WAL-E backup, unless too much WAL has been
+    /// written since.
     WaleRestore(wale::WaleArgs),
-    /// A replica method and a callback: ask a Barman server to recover, or to switch its model.
+    /// Replica creation method and callback that makes a Barman server restore a backup or switch
+    /// its configuration model.
     #[command(disable_help_flag = true)]
     Barman {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
-    /// Walk a recorded history again: from a dump, or from a simulated run.
+    /// Replay a recorded history from a dump or a simulation run.
     Replay(ctl::command::replay::ReplayArgs),
-    /// Whole simulated clusters under faults, each promise checked after each event.
+    /// Simulate clusters under injected faults and check every promise after each event.
     #[cfg(feature = "sim")]
     Sim(surus::sim::cli::SimArgs),
-    /// Predict leader, data loss and duration of a failover from a dump of the cluster.
+    /// Predict the new leader, data loss and duration of a failover from a cluster dump.
     #[cfg(feature = "sim")]
     WhatIf(surus::sim::what_if::WhatIfArgs),
-    /// A three-node cluster on this machine.
+    /// Run a three-node demo cluster on this machine.
     Demo(demo::DemoArgs),
 }
 
@@ -98,7 +106,8 @@ fn main() {
     signals::await_children();
     let called_as = std::env::args_os().next().unwrap_or_default();
     let mut rest = std::env::args_os().skip(1);
-    // Before anything else is set up: the guard depends on as little as possible.
+    // Dispatch before anything else is initialized, so that the guard depends on as little as
+    // possible.
     match rest.next() {
         Some(command) if command == "guard" => guard::process::main(rest),
         Some(command) if command == "run" && pid1::is_first() => std::process::exit(pid1::run()),
