@@ -1,5 +1,6 @@
-//! `surus barman recover | config-switch`: asks a Barman server through its pg-backup-api, with the
-//! arguments and exit codes of `patroni_barman`. Plain HTTP only: there is no TLS in this program.
+//! `surus barman recover | config-switch`: controls a Barman server through its pg-backup-api, with
+//! the arguments and exit codes of `patroni_barman`. This command supports only plain HTTP, not
+//! TLS.
 use std::fs::File;
 use std::io::Write;
 use std::thread;
@@ -15,24 +16,24 @@ const API_NOT_OK: i32 = 254;
 const SWITCH_POLL: Duration = Duration::from_secs(5);
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
 
-/// Recover from, or steer, a Barman server.
+/// Restore a backup from a Barman server or switch its configuration model.
 #[derive(Parser, Debug)]
 #[command(name = "surus barman", args_override_self = true)]
 struct BarmanArgs {
     #[arg(long)]
     api_url: String,
-    /// Refused: there is no TLS here
+    /// Rejected: this command does not support TLS
     #[arg(long)]
     cert_file: Option<String>,
-    /// Refused: there is no TLS here
+    /// Rejected: this command does not support TLS
     #[arg(long)]
     key_file: Option<String>,
-    /// Seconds between two tries
+    /// Seconds to wait between retries
     #[arg(long, default_value_t = 2)]
     retry_wait: u64,
     #[arg(long, default_value_t = 5)]
     max_retries: u32,
-    /// File for messages, instead of standard error
+    /// Write messages to this file instead of standard error
     #[arg(long)]
     log_file: Option<String>,
     #[command(subcommand)]
@@ -41,9 +42,9 @@ struct BarmanArgs {
 
 #[derive(Subcommand, Debug)]
 enum Task {
-    /// Let Barman restore a backup into a directory of this machine
+    /// Make Barman restore a backup into a directory on this machine
     Recover(Recover),
-    /// Let Barman use another model of its configuration, as a callback
+    /// Make Barman switch its configuration model; intended for use as a callback
     ConfigSwitch(ConfigSwitch),
 }
 
@@ -53,12 +54,12 @@ struct Recover {
     barman_server: String,
     #[arg(long, default_value = "latest")]
     backup_id: String,
-    /// SSH command by which Barman reaches this machine
+    /// SSH command that Barman uses to connect to this machine
     #[arg(long)]
     ssh_command: String,
     #[arg(long, visible_alias = "data-directory")]
     datadir: String,
-    /// Seconds between two polls
+    /// Seconds to wait between status checks
     #[arg(long, default_value_t = 10)]
     loop_wait: u64,
 }
@@ -85,15 +86,15 @@ enum When {
     Always,
 }
 
-/// Outcome of an operation of Barman's.
+/// The outcome of a Barman operation.
 enum End {
     Done,
     Failed,
-    /// The request failed, or there was no answer about its end.
+    /// The request failed, or the final status could not be retrieved.
     NoAnswer,
 }
 
-/// Runs `surus barman`; `words` are those after `barman`. Returns the exit code.
+/// Runs `surus barman` with the arguments that follow `barman`, and returns the exit code.
 pub fn run(words: &[String]) -> i32 {
     let known = known(words);
     let switches = known.iter().any(|word| word == "config-switch");
@@ -123,8 +124,8 @@ pub fn run(words: &[String]) -> i32 {
 }
 
 impl BarmanArgs {
-    /// Refuses options that need TLS: ignoring them would drop protection that the operator relies
-    /// on.
+    /// Rejects options that require TLS. Ignoring them would remove protection that the operator
+    /// relies on.
     fn plain_http(&self) -> Result<(), Problem> {
         let asked = [
             ("--cert-file", self.cert_file.is_some()),
@@ -141,7 +142,8 @@ impl BarmanArgs {
     }
 }
 
-/// The words without unknown options: methods and callbacks get more than this program uses.
+/// Returns the arguments without unknown options. Replica creation methods and callbacks are passed
+/// more options than this command uses.
 fn known(words: &[String]) -> Vec<String> {
     let command = BarmanArgs::command();
     let all = std::iter::once(&command).chain(command.get_subcommands());
@@ -200,8 +202,8 @@ impl Api {
         })
     }
 
-    /// A line to the log file, with its time; to standard error without one, or when the disk is
-    /// full.
+    /// Writes a timestamped line to the log file. Falls back to standard error if there is no log
+    /// file or the disk is full.
     fn say(&self, sentence: &str) {
         let line = format!("{} {sentence}\n", surus_host::os::clock::wall());
         let written = self.log.as_ref().map(|mut file| file.write_all(line.as_bytes()));
@@ -210,7 +212,8 @@ impl Api {
         }
     }
 
-    /// Exit code when the API does not answer, or not with OK; `None`: it is usable.
+    /// Checks the API status. Returns an exit code if the API does not respond with OK, or `None`
+    /// if it is usable.
     fn check(&self) -> Option<i32> {
         match self.get("status") {
             Ok(text) if text.trim().trim_matches('"') == "OK" => None,
@@ -248,7 +251,7 @@ impl Api {
         }
     }
 
-    /// Starts an operation and waits for its end.
+    /// Starts an operation and waits for it to finish.
     fn operate(&self, server: &str, operation: &Value, poll: Duration) -> End {
         let path = format!("servers/{server}/operations");
         let begun = self.patiently(|| {

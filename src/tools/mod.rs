@@ -1,5 +1,5 @@
-//! Programs beside the daemon: replica methods and callbacks for other backup tools, recovery from a lost
-//! majority, and copies of the cluster's state.
+//! Auxiliary tools: replica creation methods and callbacks for third-party backup tools, recovery
+//! from quorum loss, and snapshots of the cluster state.
 pub mod barman;
 pub mod patroni;
 pub mod quorum_loss;

@@ -1,4 +1,4 @@
-//! The command `patroni`: the daemon under Patroni's own name, with Patroni's options.
+//! The `patroni` command: runs the daemon under Patroni's name and with Patroni's options.
 use std::ffi::{OsStr, OsString};
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -12,11 +12,12 @@ use crate::ctl::command::validate;
 use surus_pure::patroni::PATRONI_VERSION;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Runs the daemon, or looks at a configuration.
+/// Run the daemon, or validate or generate a configuration.
 #[derive(Parser)]
 #[command(disable_version_flag = true, args_override_self = true)]
 struct Arguments {
-    /// The file, or a directory of them; without it PATRONI_CONFIGURATION holds the whole
+    /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the complete
+    /// configuration
     #[arg(required_unless_present_any = ["whole", "version", "generate_sample_config", "generate_config"])]
     config: Option<PathBuf>,
     #[arg(hide = true, long, env = "PATRONI_CONFIGURATION")]
@@ -24,34 +25,35 @@ struct Arguments {
     /// Print the version
     #[arg(long)]
     version: bool,
-    /// Print every fault of the configuration, and run nothing
+    /// Print every error in the configuration and exit
     #[arg(long)]
     validate_config: bool,
     /// With --validate-config: do not check whether the ports are free
     #[arg(short, long)]
     ignore_listen_port: bool,
-    /// With --validate-config: print the configuration as it was read, the environment included, without its secrets
+    /// With --validate-config: print the effective configuration, including environment overrides,
+    /// with secrets redacted
     #[arg(short, long)]
     print: bool,
-    /// Write a configuration to begin with, to the file or to standard output
+    /// Write a sample configuration to the given file or to standard output
     #[arg(long)]
     generate_sample_config: bool,
-    /// The same from a PostgreSQL that runs
+    /// Generate a configuration from a running PostgreSQL server
     #[arg(long)]
     generate_config: bool,
-    /// With --generate-config: where it runs, as libpq reads it (a superuser's login)
+    /// With --generate-config: libpq connection string of the server, for a superuser
     #[arg(long, default_value = "")]
     dsn: String,
 }
 
-/// A configuration to begin with; what is to be replaced says so.
+/// The sample configuration. Values that must be replaced are marked with FIXME.
 const SAMPLE: &str = include_str!("patroni/sample.yml");
 
-/// Does what `patroni` or `patroni_raft_controller` would do with these words, but for running the daemon:
-/// the configuration to run it with.
+/// Handles the command line of `patroni` or `patroni_raft_controller`. If the daemon should run,
+/// returns the path of its configuration.
 ///
 /// # Errors
-/// The exit code: all is done.
+/// Returns the exit code if the command has been handled completely and the daemon should not run.
 pub fn configuration(words: impl Iterator<Item = OsString>) -> Result<PathBuf, i32> {
     let words: Vec<OsString> = words.collect();
     let called_as = words.first().cloned().unwrap_or_default();
@@ -79,14 +81,15 @@ pub fn configuration(words: impl Iterator<Item = OsString>) -> Result<PathBuf, i
     }
 }
 
-/// Patroni's own line, which builds of images compare; `surus --version` says which Surus this is.
+/// Returns Patroni's version line, which container image builds compare. `surus --version` prints
+/// the Surus version.
 fn version(called_as: &OsStr) -> String {
     let name = Path::new(called_as).file_name().unwrap_or(called_as);
     format!("{} {PATRONI_VERSION}", name.to_string_lossy())
 }
 
-/// Writes the text to a new file, which will hold passwords, or to standard output where none is
-/// named; the exit code.
+/// Writes the text to a new private file, because it will contain passwords, or to standard output
+/// if no file is given. Returns the exit code.
 fn written(text: Result<String, Problem>, file: &Path) -> i32 {
     let done = text.and_then(|text| {
         if file.as_os_str().is_empty() {
@@ -130,7 +133,7 @@ mod tests {
         assert_eq!(version(OsStr::new("/usr/bin/patroni")), "patroni 4.1.4");
     }
 
-    /// It said that a file without a name cannot be read.
+    /// The result must be a usage error, not a failure to read a file with an empty name.
     #[test]
     fn without_a_configuration_it_names_what_is_missing() {
         let run = |words: &[&str]| configuration(words.iter().map(OsString::from));

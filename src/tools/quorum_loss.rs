@@ -1,7 +1,8 @@
-//! `surus recover`: a stopped node becomes the only voter of a cluster whose majority is lost.
+//! `surus recover`: makes a stopped node the only voter of a cluster that has lost its majority.
 //!
-//! Works on the files alone: the lock of the store refuses while a daemon runs. Everything changes
-//! in one durable write or not at all; the journal gets an entry for a later audit.
+//! The command operates directly on the node's files, and the store's lock prevents it from running
+//! while the daemon is running. All changes are made in one atomic, durable write. An audit entry
+//! is added to the journal.
 mod survivors;
 
 use std::fs::File;
@@ -31,18 +32,19 @@ pub struct RecoverArgs {
     /// The node's configuration file
     #[arg(short = 'c', long = "config-file", value_name = "FILE")]
     config: PathBuf,
-    /// Only say what would be done, and what the others have that answer
+    /// Only show the recovery plan and the state of the reachable members
     #[arg(long, conflicts_with = "yes")]
     plan: bool,
-    /// Go on although this member answers and knows more, or cannot be read: what only it has is lost
+    /// Proceed even though this member is reachable and has newer state, or its state cannot be
+    /// read; anything stored only on that member is lost
     #[arg(long, value_name = "NAME")]
     give_up: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
-/// Runs `surus recover`; its exit code.
+/// Runs `surus recover` and returns the exit code.
 pub fn run(args: &RecoverArgs) -> i32 {
     ctl::exit_code(perform(args))
 }
@@ -71,21 +73,22 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     Ok(())
 }
 
-/// A recovery that is planned and not yet written.
+/// A recovery that has been planned but not yet written.
 pub struct Prepared {
-    /// Raft id of this node, the only voter afterwards.
+    /// Raft ID of this node, which is the only voter after the recovery.
     pub id: RaftId,
-    /// The new log, and the state before it.
+    /// The new Raft log and the state before the recovery.
     pub recovery: Recovery,
     identity: Identity,
     state_dir: PathBuf,
     log: SledLog,
 }
 
-/// Opens a stopped node's state directory and plans its recovery; changes nothing.
+/// Opens a stopped node's state directory and plans its recovery without changing anything.
 ///
 /// # Errors
-/// One sentence: a daemon runs on it, it is not there, it is damaged, or it is of no cluster.
+/// Returns an error if a daemon is using the directory, or if the state is missing, corrupt or does
+/// not belong to a cluster.
 pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
     let path = state_dir.join("log");
     if !path.join("db").try_exists().context(path.display())? {
@@ -109,7 +112,7 @@ pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
 }
 
 impl Prepared {
-    /// Description of the changes for the operator.
+    /// Describes the planned changes for the operator.
     pub fn text(&self, name: &str) -> String {
         let Recovery { term, last_index, last_term, voters_before, .. } = &self.recovery;
         let Recovery { learners_before, founding_record, .. } = &self.recovery;
@@ -142,10 +145,11 @@ impl Prepared {
         lines.join("\n")
     }
 
-    /// Writes the recovery, durably and all at once, and an entry into the journal.
+    /// Writes the recovery atomically and durably, and then adds an entry to the journal.
     ///
     /// # Errors
-    /// One sentence; if it is about the journal, the recovery itself is done.
+    /// Returns an error if a write fails. If the error concerns the journal, the recovery itself
+    /// has succeeded.
     pub fn write(mut self) -> Result<(), Problem> {
         let recovery = &self.recovery;
         let bytes = |message: &dyn protobuf::Message| {
@@ -157,7 +161,8 @@ impl Prepared {
             entries: Vec::new(),
             hard_state: Some(bytes(&recovery.hard_state)),
             compact_to: Some(u64::MAX),
-            // With its voucher: members from before a restored snapshot believe this node by nothing else.
+            // Keep the voucher. It is the only way for members from before a restored snapshot to
+            // authenticate this node.
             identity: Some(Identity {
                 cluster_id: founding_record.cluster_id.clone(),
                 cluster_epoch: founding_record.cluster_epoch,
@@ -187,7 +192,7 @@ impl Prepared {
     }
 }
 
-/// Puts into a stopped node's journal what was done to its log.
+/// Records in a stopped node's journal what was done to its Raft log.
 pub(super) fn note(
     state_dir: &Path,
     (from, to): (&str, &str),
@@ -212,10 +217,11 @@ fn names(ids: &[(RaftId, String)]) -> String {
     ids.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// Gives files that root created here to the owner of the directory, the daemon's account.
+/// Changes the owner of files created by root to the owner of the state directory, which is the
+/// daemon's OS user.
 pub(super) fn keep_owner(state_dir: &Path) -> io::Result<()> {
-    // Held, and no link is followed: its owner may change what lies there while we, as root, give
-    // it away.
+    // Resolve paths relative to an open directory handle and never follow symlinks. The directory's
+    // owner could replace entries while root changes their ownership.
     let held = File::open(state_dir)?;
     let owner = held.metadata()?;
     let mut open = vec![PathBuf::from("log"), PathBuf::from("journal")];

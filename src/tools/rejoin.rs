@@ -1,8 +1,9 @@
-//! `surus rejoin`: a stopped node whose state is of no use any more becomes a new member (CON-15). It may have been
-//! removed, left behind by a recovery, or restored from a backup.
+//! `surus rejoin`: turns a stopped node whose state is obsolete into a new member (CON-15). The
+//! node may have been removed, excluded by a recovery, or restored from a backup.
 //!
-//! PostgreSQL's data stays, and is rewound where that is possible. The state goes aside only while the others are a
-//! majority without it: else it is part of the cluster's memory.
+//! The PostgreSQL data is kept and is rewound if possible. The node's state is moved aside only if
+//! the other members form a majority without it, because otherwise the cluster may still depend on
+//! that state.
 use std::path::PathBuf;
 
 use clap::Args;
@@ -21,12 +22,12 @@ pub struct RejoinArgs {
     /// The node's configuration file
     #[arg(short = 'c', long = "config-file", value_name = "FILE")]
     config: PathBuf,
-    /// Do not ask: the node shall be a new member
+    /// Confirm that the node becomes a new member, without prompting
     #[arg(long, visible_alias = "yes")]
     new_identity: bool,
 }
 
-/// Runs `surus rejoin`; its exit code.
+/// Runs `surus rejoin` and returns the exit code.
 pub fn run(args: &RejoinArgs) -> i32 {
     ctl::exit_code(perform(args))
 }
@@ -53,10 +54,11 @@ fn perform(args: &RejoinArgs) -> ctl::Outcome {
     Ok(())
 }
 
-/// Checks by the answer of another member that the cluster goes on without this node.
+/// Checks, from another member's `/members` response, that the cluster has a majority without this
+/// node.
 ///
 /// # Errors
-/// The others may need what this node knows.
+/// Returns an error if the other members may need this node's state.
 fn check(members: &Value, own: &str) -> Result<(), Problem> {
     let rows = members["members"].as_array().into_iter().flatten();
     let voters: Vec<&Value> =
@@ -84,7 +86,7 @@ mod tests {
 
     use super::*;
 
-    /// On a majority of the nodes these directories are the cluster's only memory.
+    /// The state directories of a majority of the nodes are the only record of the cluster state.
     /// Spec: CON-15.
     #[test]
     fn a_state_that_the_others_may_need_stays() {

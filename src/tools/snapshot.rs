@@ -1,7 +1,9 @@
-//! `surus snapshot`: copies of a cluster's state (configuration, members, history, slots), without PostgreSQL's data.
+//! `surus snapshot`: saves and restores the cluster state (configuration, members, history, slots),
+//! without PostgreSQL data.
 //!
-//! A restore works on the files of a stopped node that has no such state any more, in one durable write, as `surus
-//! recover` does. PostgreSQL and its data are not touched: the daemon adopts them at its start.
+//! Like `surus recover`, a restore operates on the files of a stopped node in one durable write.
+//! The node must have no cluster state. PostgreSQL and its data are not modified; the daemon adopts
+//! them when it starts.
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, lchown};
@@ -30,9 +32,10 @@ use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::consensus::recovery::snapshot_file::{Restoration, Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Longest snapshot that is read, in bytes.
+/// Maximum size of a snapshot file, in bytes.
 const BYTES_MAX: u64 = 64 << 20;
-/// Requests for a state with its key; a member that is busy for a second answers without.
+/// Maximum number of requests for a snapshot that includes its key. A member that is busy for a
+/// second responds without the key.
 const REQUESTS_MAX: usize = 5;
 const WITHOUT_KEY: &str = "It has no key, as the member was too busy to draw one, or has none \
     itself: members of the old cluster that come back would go on beside one that begins with it. \
@@ -40,33 +43,34 @@ const WITHOUT_KEY: &str = "It has no key, as the member was too busy to draw one
 
 #[derive(Subcommand, Debug)]
 pub enum SnapshotCommand {
-    /// Write the state of the running cluster, or that of this stopped node, into a file
+    /// Save the state of the running cluster, or of this stopped node, to a file
     Save {
-        /// The file; it holds the secrets of the dynamic configuration, and is for its owner alone
+        /// Output file; it contains the secrets of the dynamic configuration and is readable only
+        /// by its owner
         file: PathBuf,
         /// The configuration file of any node
         #[arg(short = 'c', long = "config-file", value_name = "FILE")]
         config: PathBuf,
     },
-    /// Print what a file holds, without secrets
+    /// Print the contents of a snapshot, without secrets
     Show {
-        /// The file
+        /// Snapshot file
         file: PathBuf,
     },
-    /// Begin a new cluster with a saved state on this stopped node, which has none any more
+    /// Start a new cluster from a snapshot on this stopped node, which must have no cluster state
     Restore {
-        /// The file
+        /// Snapshot file
         file: PathBuf,
         /// The node's configuration file
         #[arg(short = 'c', long = "config-file", value_name = "FILE")]
         config: PathBuf,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
 }
 
-/// Runs `surus snapshot`; its exit code.
+/// Runs `surus snapshot` and returns the exit code.
 pub fn run(command: &SnapshotCommand) -> i32 {
     ctl::exit_code(match command {
         SnapshotCommand::Save { file, config } => save(file, config),
@@ -94,7 +98,8 @@ fn save(file: &Path, config: &Path) -> ctl::Outcome {
     Ok(())
 }
 
-/// The state in a member's answer, or in a later one that has its key.
+/// Returns the snapshot from a member's response, repeating the request until the snapshot includes
+/// its key.
 fn with_key(
     first: Response,
     again: impl Fn() -> Result<Response, Problem>,
@@ -122,7 +127,7 @@ fn of_stopped(config: Option<&Config>) -> Result<Saved, Problem> {
     Ok(saved.with_key(key))
 }
 
-/// Replaces the file whole, durably; only its owner may read it.
+/// Replaces the file atomically and durably. The file is readable only by its owner.
 fn write(file: &Path, text: &str) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(format!(".{}.new", random_id()));
@@ -149,8 +154,8 @@ fn show(saved: &Saved) {
     table::line(&table::yaml(&summary(saved)));
 }
 
-/// The snapshot as an operator reads it, without secrets. `timeline` is the newest that is recorded; null: the leader
-/// never changed.
+/// Returns a summary of the snapshot for the operator, without secrets. `timeline` is the newest
+/// recorded timeline, or null if the leader has never changed.
 fn summary(saved: &Saved) -> Value {
     let state = &saved.state;
     let names: Vec<&str> = state.members.values().map(|member| member.name.as_str()).collect();
@@ -195,7 +200,8 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     Ok(())
 }
 
-/// The file is of this cluster, and this node has its data and no state.
+/// Checks that the snapshot belongs to this cluster, and that this node has the cluster's data but
+/// no cluster state.
 fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
     let (theirs, ours) = (&saved.scope, config.whole_scope());
     if *theirs != ours {
@@ -226,7 +232,8 @@ fn check(saved: &Saved, config: &Config) -> Result<(), Problem> {
     }
 }
 
-/// An address of the cluster at which something listens, by the file and by this node's configuration.
+/// Returns an address of the old cluster that accepts connections, taken from the snapshot or from
+/// this node's configuration.
 fn running(saved: &Saved, config: &Config) -> Option<String> {
     let members = saved.state.members.values();
     let known = members.flat_map(|at| [client::base(&at.api_url), at.raft_addr.clone()]);
@@ -235,7 +242,8 @@ fn running(saved: &Saved, config: &Config) -> Option<String> {
     Client::new(Some(config.clone()), doors.collect()).listening().next()
 }
 
-/// The first eight bytes of `pg_control`, in the machine's order (PostgreSQL, `pg_control.h`).
+/// Reads the system identifier: the first eight bytes of `pg_control`, in native byte order (see
+/// PostgreSQL's `pg_control.h`).
 fn system_identifier(config: &Postgresql) -> Result<Option<String>, Problem> {
     let account = Account::for_data_dir(&config.data_dir)?;
     let path = config.data_dir.join("global/pg_control");
@@ -244,7 +252,7 @@ fn system_identifier(config: &Postgresql) -> Result<Option<String>, Problem> {
     Ok(first.map(|first| u64::from_ne_bytes(*first).to_string()))
 }
 
-/// Makes a directory that was moved aside, for the account that owns the one above it.
+/// Recreates a state directory that was moved aside, with the same owner as its parent directory.
 fn make_for_daemon(state_dir: &Path) -> io::Result<()> {
     let Some(above) = state_dir.parent().filter(|_| !state_dir.exists()) else { return Ok(()) };
     DirBuilder::new().mode(0o700).create(state_dir)?;
@@ -252,8 +260,8 @@ fn make_for_daemon(state_dir: &Path) -> io::Result<()> {
     lchown(state_dir, Some(owner.uid()), Some(owner.gid()))
 }
 
-/// Writes the new cluster's log, all at once. It is looked at again under its lock: a daemon may have been started
-/// since the operator was asked.
+/// Writes the new cluster's Raft log atomically. The log is checked again under its lock, because a
+/// daemon may have been started since the confirmation prompt.
 fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
     let path = state_dir.join("log");
     let (mut log, found) = SledLog::open(&path).context(path.display())?;
@@ -293,7 +301,8 @@ fn begin(state_dir: &Path, id: u64, made: &Restoration) -> Result<(), Problem> {
         .context(format_args!("it is done, but {}", state_dir.display()))
 }
 
-/// A key for this node, and behind it that of the snapshot: it proves both.
+/// Returns a new key for this node followed by the snapshot's key. The node authenticates with
+/// both.
 fn keys_with(key: &SnapshotKey) -> io::Result<Vec<PrivateKey>> {
     Ok(vec![PrivateKey::draw()?, PrivateKey(key.secret)])
 }

@@ -1,7 +1,9 @@
-//! `surus wale-restore`: fetches the latest WAL-E backup as a replica method, unless too much WAL
-//! was written since. It takes the arguments of `patroni_wale_restore` and ends with its codes.
+//! `surus wale-restore`: a replica creation method that fetches the latest WAL-E backup, unless too
+//! much WAL has been written since. It has the same arguments and exit codes as
+//! `patroni_wale_restore`.
 //!
-//! 0: restored. 1: worth another try. 2: not to be tried. Otherwise the fetch's own code.
+//! The exit code is 0 if the backup was restored, 1 if a retry may succeed, and 2 if the method
+//! should not be retried. Any other code comes from the fetch command.
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
@@ -20,34 +22,36 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Parser, Debug)]
 #[command(name = "wale-restore", rename_all = "snake_case", args_override_self = true)]
 pub struct WaleArgs {
-    /// Name of the cluster; not used
+    /// Cluster name (ignored)
     #[arg(long)]
     pub scope: String,
-    /// Accepted as every replica method gets it
+    /// Ignored; accepted because it is passed to every replica creation method
     #[arg(long)]
     pub role: Option<String>,
     /// Directory to restore into
     #[arg(long)]
     pub datadir: PathBuf,
-    /// Of the leader, to see how much WAL was written since the backup; empty without one
+    /// Connection string of the leader, used to measure the WAL written since the backup; empty if
+    /// there is no leader
     #[arg(long)]
     pub connstring: String,
-    /// Further tries after a failure
+    /// Number of retries after a failure
     #[arg(long, default_value_t = 1)]
     pub retries: u32,
-    /// A directory with WAL-E's variables, one in a file
+    /// Directory with WAL-E's environment variables, one per file
     #[arg(long)]
     pub envdir: PathBuf,
-    /// Restore only when less WAL than this was written since
+    /// Restore only if less than this many megabytes of WAL were written since the backup
     #[arg(long, default_value_t = 10240)]
     pub threshold_megabytes: u64,
-    /// … and less than this part of the backup's size
+    /// Restore only if the WAL written since the backup is less than this percentage of the backup
+    /// size
     #[arg(long, default_value_t = 30)]
     pub threshold_backup_size_percentage: u64,
-    /// 1: use the instance profile of AWS
+    /// Set to 1 to use the AWS instance profile
     #[arg(long, default_value_t = 0)]
     pub use_iam: i32,
-    /// 1: restore also where no leader can be asked
+    /// Set to 1 to restore even if the leader cannot be queried
     #[arg(long, default_value_t = 0)]
     pub no_leader: i32,
 }
@@ -94,7 +98,7 @@ fn latest(args: &WaleArgs) -> Result<Backup, Fault> {
     wal_e::parse(&String::from_utf8_lossy(&output.stdout))
 }
 
-/// True when less WAL was written since the backup than both limits allow.
+/// Returns true if the WAL written since the backup is below both thresholds.
 fn worth_it(args: &WaleArgs, backup: &Backup) -> bool {
     let limits = Limits {
         wal_megabytes: args.threshold_megabytes,
@@ -115,8 +119,8 @@ fn worth_it(args: &WaleArgs, backup: &Backup) -> bool {
     allowed
 }
 
-/// Bytes of WAL that the leader has written since the backup; `None` when it does not answer. 0
-/// without a leader to ask.
+/// Returns the bytes of WAL that the leader has written since the backup, or `None` if the leader
+/// does not respond. Returns 0 if there is no leader to query.
 fn written_since(args: &WaleArgs, backup: &Backup) -> Option<u64> {
     if args.connstring.is_empty() {
         return Some(0);
@@ -164,8 +168,8 @@ fn fetch(args: &WaleArgs) -> i32 {
     }
 }
 
-/// Replaces a pg_wal link that leads nowhere by a directory: the backup has the link of the machine
-/// where it was taken.
+/// Replaces a dangling pg_wal symlink with a directory. The backup contains the symlink of the
+/// machine on which it was taken.
 fn mend_wal_link(data_dir: &Path) -> Result<(), Problem> {
     let link = data_dir.join("pg_wal");
     if !link.is_symlink() || link.exists() {

@@ -1,4 +1,5 @@
-//! What the other survivors have, by their own daemons: the one to recover is the one that knows most (CON-15).
+//! Queries the daemons of the other surviving nodes, so that the node with the most up-to-date Raft
+//! log is recovered (CON-15).
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -8,31 +9,32 @@ use surus_pure::config::Config;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
-/// Another survivor, at whose REST address something listens.
+/// Another surviving node whose REST API address accepts connections.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Survivor {
-    /// Its address, where no member can be asked for the names.
+    /// The node's name, or its address if no member could be queried for the names.
     name: String,
-    /// How far it is; else the reason for which that is not known.
+    /// The node's log and WAL positions, or the reason why they are unknown.
     ends: Result<Ends, Problem>,
 }
 
-/// The ends of a survivor's Raft log and of its WAL.
+/// The end positions of a survivor's Raft log and WAL.
 #[derive(Clone, Debug, PartialEq)]
 struct Ends {
-    /// Index of the last entry of its Raft log.
+    /// Index of the last Raft log entry.
     last_index: u64,
-    /// The entry's term; `None`: its version does not tell it.
+    /// Term of that entry; `None` if the node's version does not report it.
     last_term: Option<u64>,
-    /// Of its PostgreSQL; 0: that does not answer.
+    /// PostgreSQL timeline; 0 if PostgreSQL does not respond.
     timeline: u64,
-    /// The end of the WAL that it has.
+    /// End of the node's WAL.
     position: Lsn,
-    /// It has no data, so that it cannot be recovered.
+    /// Whether the node is a witness, which has no data and cannot be recovered.
     is_witness: bool,
 }
 
-/// Asks the other members; nothing listens where their daemons are stopped, or their hosts are lost.
+/// Queries the other members. Members that do not accept connections, because their daemon is
+/// stopped or their host is lost, are omitted.
 pub fn ask(config: &Config) -> Vec<Survivor> {
     let client = Client::of(config.clone());
     let body = client.cluster().unwrap_or_default();
@@ -44,13 +46,14 @@ pub fn ask(config: &Config) -> Vec<Survivor> {
     others.filter_map(|(name, member)| survivor(&client, name, member)).collect()
 }
 
-/// Something at a known address that does not tell the members.
+/// Returns a survivor for a known address that accepts connections but does not return the member
+/// list.
 fn nameless(client: &Client, door: String) -> Survivor {
     let why = client.get(&door, "/cluster").and_then(parse).err();
     Survivor { name: door, ends: Err(why.unwrap_or_else(|| "it names no members".into())) }
 }
 
-/// `None`: nothing listens there.
+/// Queries one member. Returns `None` if its address does not accept connections.
 fn survivor(client: &Client, name: &str, member: &Value) -> Option<Survivor> {
     let door = base(member["api_url"].as_str()?);
     listens(&door).then(|| Survivor { name: name.to_owned(), ends: ends(client, &door, name) })
@@ -59,14 +62,14 @@ fn survivor(client: &Client, name: &str, member: &Value) -> Option<Survivor> {
 fn ends(client: &Client, door: &str, name: &str) -> Result<Ends, Problem> {
     let body = client.get(door, "/members").and_then(parse)?;
     let rows = body["members"].as_array().into_iter().flatten();
-    // The log may have a former member of the name, too.
+    // The Raft log may also contain a former member with the same name.
     let own = rows.filter(|row| row["name"] == *name);
     let last = own.filter_map(|row| {
         Some((row["log_index"].as_u64()?, row["log_term"].as_u64(), row["role"] == "witness"))
     });
     let last = last.max().ok_or("it does not tell the end of its log")?;
     let (last_index, last_term, is_witness) = last;
-    // Without a quorum the status code is an error's, and the body is there all the same.
+    // Without a quorum the status code indicates an error, but the body is still valid.
     let status = client.get(door, "/patroni").ok();
     let status: Value =
         status.and_then(|answer| serde_json::from_str(&answer.body).ok()).unwrap_or_default();
@@ -80,14 +83,18 @@ fn ends(client: &Client, door: &str, name: &str) -> Result<Ends, Problem> {
     })
 }
 
-/// Fails where another survivor knows more than this node's log, or may do so, unless the operator gives it up by name.
-/// `own`: term and index of the last entry here. As in Raft the higher term knows more, then the longer log: an old
-/// leader may have gone on writing alone.
+/// Checks that no other survivor has, or might have, a more up-to-date Raft log than this node,
+/// unless the operator has given up that survivor by name.
+///
+/// The second argument is the term and index of this node's last entry. As in Raft, the higher term
+/// wins and then the longer log, because an old leader may have continued to append entries without
+/// a majority.
 ///
 /// # Errors
-/// Its name, and the way out.
+/// Returns an error that names the survivor and explains how to proceed.
 pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Result<(), Problem> {
-    // A witness only where no other knows more: recovery goes on with the data of the node.
+    // Report a witness only if no data node is more up to date, because recovery continues with the
+    // data of the recovered node.
     let mut best: Option<(bool, (u64, u64), &String)> = None;
     for Survivor { name, ends } in survivors.iter().filter(|one| !given_up.contains(&one.name)) {
         match ends {
@@ -118,7 +125,7 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
     ))
 }
 
-/// One line for each.
+/// Formats one line per survivor.
 pub fn lines(survivors: &[Survivor]) -> Vec<String> {
     survivors.iter().map(line).collect()
 }
@@ -173,7 +180,7 @@ mod tests {
         assert_eq!(lines(&survivors)[1], line);
     }
 
-    /// `surus recover` refuses to run there.
+    /// `surus recover` refuses to run on a witness.
     #[test]
     fn recovery_on_a_witness_is_not_advised() {
         let survivors = [witness_with("w", Some(7), 120), survivor_with("n2", Some(7), 110)];
@@ -185,7 +192,7 @@ mod tests {
         assert_eq!(check(&survivors, (7, 120), &[]), Ok(()));
     }
 
-    /// An old leader goes on writing entries that no majority confirms.
+    /// An old leader continues to append entries that no majority has acknowledged.
     /// Spec: CON-15.
     #[test]
     fn a_higher_term_counts_before_a_longer_log() {
@@ -198,7 +205,8 @@ mod tests {
         assert!(check(&earlier, (8, 90), &[]).is_err());
     }
 
-    /// It may know more. A lost node is silent.
+    /// An unreadable survivor may be more up to date. A lost node, by contrast, accepts no
+    /// connections.
     #[test]
     fn a_survivor_that_cannot_be_read_is_given_up_by_name_too() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");

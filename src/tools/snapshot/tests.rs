@@ -8,7 +8,8 @@ use surus_pure::config::load;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-/// It had counted the rows of the history, of which `max_timelines_history` keeps a few.
+/// The timeline cannot be derived from the number of history rows, because `max_timelines_history`
+/// keeps only a few.
 #[test]
 fn a_snapshot_shows_its_newest_timeline() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
@@ -18,7 +19,7 @@ fn a_snapshot_shows_its_newest_timeline() {
     assert_eq!(summary(&saved)["timeline"], 257);
 }
 
-/// It has the secrets of the dynamic configuration.
+/// A snapshot contains the secrets of the dynamic configuration.
 #[test]
 fn a_snapshot_is_for_its_owner_alone() {
     let place = tempfile::tempdir().expect("a directory");
@@ -27,7 +28,8 @@ fn a_snapshot_is_for_its_owner_alone() {
     assert_eq!(fs::metadata(&file).expect("it is there").mode() & 0o777, 0o600);
 }
 
-/// A member that was busy for a second gave none, and the old majority went on beside the cluster that began with it.
+/// A briefly busy member returns no key. Without the key, the old majority would keep running
+/// alongside the restored cluster.
 #[test]
 fn a_state_is_asked_for_again_until_it_has_its_key() {
     let initialize = Initialize::Done { system_identifier: "77".into() };
@@ -51,14 +53,15 @@ fn a_state_is_asked_for_again_until_it_has_its_key() {
     assert!(!never.has_key());
 }
 
-/// The members of the other one would copy these data over theirs, or be copied over.
+/// Otherwise members of the other cluster would overwrite their data with this node's data, or the
+/// reverse.
 #[test]
 fn a_state_is_restored_beside_its_own_data_alone() {
     let place = tempfile::tempdir().expect("a directory");
     let data = place.path().join("data");
     fs::create_dir_all(data.join("global")).expect("made");
     fs::write(data.join("global/pg_control"), 77_u64.to_ne_bytes()).expect("written");
-    // As root they are read with the rights of their owner.
+    // When running as root, the files are read with their owner's privileges.
     fs::set_permissions(place.path(), PermissionsExt::from_mode(0o755)).expect("opened");
     if let Ok(account) = Account::by_name("nobody") {
         account.own(&data).ok();
@@ -82,7 +85,8 @@ fn a_state_is_restored_beside_its_own_data_alone() {
     assert!(told.says("it is of the cluster service/t"), "{told}");
 }
 
-/// It joined after the file of this node was written, and would go on beside the new cluster.
+/// The member joined after this node's configuration file was written, and it would keep running
+/// alongside the new cluster.
 #[test]
 fn a_member_that_only_the_snapshot_names_is_seen_to_run() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -103,7 +107,8 @@ fn a_member_that_only_the_snapshot_names_is_seen_to_run() {
     assert_eq!(seen(Member { raft_addr: at.clone(), ..Member::default() }), Some(at));
 }
 
-/// Only `log` was moved aside: by the old one's numbers the node would follow no leader for long.
+/// Only `log` was moved aside. With the counters from the old journal, the node would not follow
+/// any leader for a long time.
 #[test]
 fn a_restored_node_does_not_go_on_with_its_journal() {
     let place = tempfile::tempdir().expect("a directory");
