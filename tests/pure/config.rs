@@ -1,4 +1,5 @@
-//! The configuration as a whole: a Patroni file is read, every fault is found, nothing panics.
+//! End-to-end tests of configuration loading: Patroni files are accepted, every error is reported,
+//! and nothing panics.
 mod damaged;
 mod methods;
 mod patroni_files;
@@ -11,7 +12,7 @@ use surus::pure::config::{Config, Dynamic, Fault, PeerAccess, effective, load, r
 
 const SAMPLE: &str = include_str!("../fixtures/patroni.yml");
 
-/// The smallest file that works: a witness.
+/// The smallest valid configuration, which describes a witness.
 const WITNESS: &str = "scope: s\nname: w\nrestapi: {listen: 10.0.0.1:8008}\n\
                        raft: {data_dir: /r, self_addr: 10.0.0.1:2222}\n";
 
@@ -28,14 +29,14 @@ fn line_of(needle: &str) -> usize {
     1 + SAMPLE.lines().position(|line| line.contains(needle)).expect("a line of the sample")
 }
 
-/// The sample with its first line that contains `needle` replaced.
+/// Returns the sample with the first line that contains `needle` replaced by `line`.
 fn changed(needle: &str, line: &str) -> String {
     let at = line_of(needle) - 1;
     let lines = SAMPLE.lines().enumerate().map(|(i, old)| if i == at { line } else { old });
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Users begin with a copy of the example.
+/// Users start from a copy of the example.
 #[test]
 fn the_example_in_the_documents_is_sound() {
     let page = include_str!("../../docs/configuration.md");
@@ -62,8 +63,8 @@ fn what_has_no_effect_is_said_with_its_line() {
     }
 }
 
-/// Without a Unix socket Surus connects from 127.0.0.1, which the rules of the sample do not let
-/// in.
+/// Without a Unix socket, Surus connects from 127.0.0.1, which the sample's pg_hba rules do not
+/// admit.
 #[test]
 fn rules_that_shut_surus_out_are_told_with_their_line() {
     let warned = |text: &str, start: &str| {
@@ -92,7 +93,7 @@ fn rules_that_shut_surus_out_are_told_with_their_line() {
     );
 }
 
-/// The cluster was never created, and `validate` had found nothing.
+/// Otherwise bootstrap would never succeed although `validate` reported nothing.
 #[test]
 fn a_word_that_libpq_does_not_know_is_told_with_its_line() {
     let text = changed("sslmode: prefer", "      sslmode: verify_full");
@@ -157,7 +158,7 @@ fn raft_is_asked_for() {
     assert!(found[0].contains("raft: is missing"));
 }
 
-/// The data directory is emptied for a new copy, and all that lies in it goes.
+/// The data directory is emptied before a new base backup, which deletes everything inside it.
 #[test]
 fn the_state_directory_does_not_lie_in_the_data() {
     let with = |state: &str| {
@@ -174,7 +175,8 @@ fn the_state_directory_does_not_lie_in_the_data() {
     assert_eq!(with("/pg-surus"), [""; 0]);
 }
 
-/// The daemon clears its own directories of what PostgreSQL's account has put there: that was the whole cluster.
+/// The daemon removes files created by PostgreSQL's OS user from its directories, which would
+/// delete the entire data directory.
 #[test]
 fn the_data_do_not_lie_in_a_directory_of_surus() {
     let with = |data_dir: &str| {
@@ -239,8 +241,9 @@ fn a_protection_that_cannot_be_given_is_refused_or_spoken_of() {
     assert_eq!(encrypted.expect("valid").warnings, [""; 0]);
 }
 
-/// A playbook writes one list for all nodes, and `self_addr` by the name that the host gives itself: counted as another
-/// node, the own address raised the majority, and a single node founded no cluster.
+/// A playbook writes the same partner list for all nodes, and sets `self_addr` from the host's own
+/// spelling of its name. If the node's address were counted as another node, the majority would
+/// grow and a single node could not form a cluster.
 #[test]
 fn the_own_address_is_no_partner_in_any_spelling() {
     let raft = "self_addr: 'DB1:2222', password: sixteen-and-more, \
@@ -250,7 +253,8 @@ fn the_own_address_is_no_partner_in_any_spelling() {
     assert_eq!(partners, ["db2:2222"]);
 }
 
-/// Whoever speaks Raft may change everything, so where others can connect a password is asked for.
+/// Any client that can speak the Raft protocol can change everything, so a password is required if
+/// other hosts can connect.
 /// Spec: SEC-5, SEC-13.
 #[test]
 fn a_raft_password_is_asked_for_where_others_can_connect() {

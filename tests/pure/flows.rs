@@ -1,8 +1,10 @@
-//! Each flow alone in a hostile world: whatever fails and wherever it crashes, it ends.
+//! Runs each flow on its own in a hostile environment and checks that it terminates despite any
+//! failure or crash.
 //!
-//! The world is less obedient than the real one on purpose: it never cancels anything, answers may
-//! come later than the timeouts, and answers survive a crash. It keeps its own books of who asked
-//! what, so that it does not have to believe the machine's visit numbers.
+//! The environment is deliberately less cooperative than the real one: it never cancels an
+//! operation, results may arrive after their timeouts, and results survive a crash. It tracks
+//! independently which state entry requested each input, so that it does not have to trust the
+//! machine's visit numbers.
 use std::collections::BTreeMap;
 use std::io;
 
@@ -15,11 +17,11 @@ use surus::pure::operation::{
     Method, Offer, OfferKind, Operation, ReinitOptions, Report, Source, WipePermission,
 };
 
-/// More inputs than any flow needs in a world that is fair some of the time.
+/// More inputs than any flow needs in an environment that is fair some of the time.
 const INPUTS_MAX: usize = 50_000;
 const RENEW_MS: Millis = 10_000;
 
-/// Rng as a value: splitmix64.
+/// A splitmix64 random number generator.
 struct Rng(u64);
 
 impl Rng {
@@ -36,7 +38,7 @@ impl Rng {
     }
 }
 
-/// How unkind the world is, in percent.
+/// Fault rates of the environment, in percent.
 #[derive(Clone, Copy, Debug)]
 struct LinkProfile {
     seed: u64,
@@ -51,7 +53,7 @@ fn link_profile() -> impl Strategy<Value = LinkProfile> {
     })
 }
 
-/// Records in memory; may refuse.
+/// An in-memory journal that can be made to fail.
 struct Memory<F> {
     records: Vec<Record<F>>,
     refuse: bool,
@@ -68,13 +70,14 @@ impl<F: Flow> Journal<F> for Memory<F> {
     }
 }
 
-/// An input on its way, with the arrival (the world's own count) that asked for it.
+/// A pending input, with the number of the state entry that requested it (as counted by the
+/// environment).
 struct Letter<F: Flow> {
     input: Input<F>,
     asked_by: Option<u64>,
 }
 
-/// One machine and everything that is on its way to it.
+/// One machine and all of its pending inputs.
 struct World<F: Flow> {
     link_profile: LinkProfile,
     rng: Rng,
@@ -83,13 +86,13 @@ struct World<F: Flow> {
     queue: BTreeMap<(Millis, u64), Letter<F>>,
     machine: Machine<F>,
     journal: Memory<F>,
-    /// Arrivals by the world's own count.
+    /// Number of state entries, as counted by the environment.
     arrivals: u64,
     ended: Option<String>,
     operations: Vec<Operation>,
-    /// Operations that fail whatever the link profile.
+    /// Selects the operations that always fail, regardless of the link profile.
     hopeless: fn(&Operation) -> bool,
-    /// What the flow hears at every cycle.
+    /// Generates the events that the flow receives in every HA loop iteration.
     situation_changed: fn(&mut Rng) -> Vec<F::Event>,
 }
 
@@ -124,7 +127,7 @@ impl<F: Flow> World<F> {
         self.queue.insert((self.now + after, self.ticket), Letter { input, asked_by });
     }
 
-    /// One input; `false` when there is nothing more to come.
+    /// Delivers one input. Returns `false` once the flow has finished.
     fn tick(&mut self) -> Result<bool, TestCaseError> {
         let next_renewal = (self.now / RENEW_MS + 1) * RENEW_MS;
         match self.queue.first_key_value() {
@@ -181,8 +184,8 @@ impl<F: Flow> World<F> {
         Ok(())
     }
 
-    /// The process dies and comes back. Answers to visits on record are still on their way; those
-    /// asked for by a life that left no record died with it, as they do in reality.
+    /// Simulates a crash and restart. Results for persisted visits are still delivered. Results for
+    /// visits that were never persisted are lost, as in reality.
     fn crash(&mut self) {
         if self.ended.is_some() {
             return;
@@ -234,7 +237,8 @@ impl<F: Flow> World<F> {
         Err(TestCaseError::fail(format!("no end: in {state}, waiting for {waiting}")))
     }
 
-    /// A working state has its operation running; a resting one says what it waits for.
+    /// Checks that a working state has a running operation and that a resting state reports what it
+    /// is waiting for.
     fn never_idle(&self) -> Result<(), TestCaseError> {
         if self.machine.is_working() {
             let now = Some(self.arrivals);
@@ -298,13 +302,13 @@ proptest! {
         let mut world = World::new(link_profile, build(methods, operator.clone()), replica_build_situation);
         let end = world.run()?;
         let removed = world.journal.records.iter().any(|r| r.cause == "done clear_data_directory");
-        let called_off = end == "cancelled" && !removed; // nobody led: what lies there stays
+        let called_off = end == "cancelled" && !removed; // no leader: existing data is kept
         let ended = ["streaming", "copied", "restored", "left_alone"].contains(&end.as_str());
         prop_assert!(ended || called_off, "ended in {}", end);
         owns_what_it_removes(&world, &operator)?;
     }
 
-    /// Every method gets its turn in every round, and no more; there is always another round.
+    /// Every method is tried exactly once per round, and there is always another round.
     #[test]
     fn replica_build_never_gives_up(seed in any::<u64>(), methods in 1..4u8) {
         let link_profile = LinkProfile { seed, failures: 0, crashes: 0, lateness: 0 };
@@ -325,7 +329,7 @@ proptest! {
         prop_assert_eq!(failures.count(), usize::from(methods) * 5);
     }
 
-    /// The operator's word is always heard, whatever is going on.
+    /// An operator's cancel request takes effect in every state.
     #[test]
     fn replica_build_can_be_called_off(link_profile in link_profile(), inputs in 0..60usize) {
         let permission = WipePermission::OwnLeftovers;
@@ -339,7 +343,7 @@ proptest! {
         prop_assert_eq!(step.map(|step| step.record.to), Some("cancelled".to_owned()));
     }
 
-    /// A run is a function of its seed.
+    /// A run depends only on its seed.
     #[test]
     fn replica_build_is_deterministic(link_profile in link_profile()) {
         let run = || {
@@ -356,7 +360,8 @@ proptest! {
     }
 }
 
-/// The operator's permission is good for one emptying: afterwards only what is ours is removed.
+/// Checks that the operator's permission covers only one clearing of the data directory. Afterwards
+/// the flow removes only data that it created.
 fn owns_what_it_removes(
     world: &World<ReplicaBuild>,
     given: &WipePermission,
@@ -370,7 +375,7 @@ fn owns_what_it_removes(
     Ok(())
 }
 
-/// The tables of a chart are read by the numbers of its names.
+/// A chart's tables are indexed by the numbers of its names.
 #[test]
 fn the_number_of_a_name_is_its_place_in_the_chart() {
     for (place, &(state, name)) in State::ALL.iter().enumerate() {
@@ -378,7 +383,8 @@ fn the_number_of_a_name_is_its_place_in_the_chart() {
     }
 }
 
-/// The initial state must be a safe place to arrive from anywhere: a chart may lose a state.
+/// The initial state must be safe to enter from any condition, because a later chart may no longer
+/// have the recorded state.
 #[test]
 fn every_record_can_be_resumed_in_some_state() {
     for &(state, name) in State::ALL {

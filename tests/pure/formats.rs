@@ -1,8 +1,8 @@
-//! What two versions of Surus tell each other, and what the later one finds on the disk.
+//! Tests that the wire and on-disk formats are compatible between versions of Surus.
 //!
-//! Members are upgraded one by one. A field with another name is missing on one side, a new one that has to be there
-//! makes a whole message unreadable, and one that is always written stops members of before at the next entry. These
-//! texts are as 0.2.0 writes them, and stay as they are.
+//! Members are upgraded one at a time. A renamed field is missing on one side, a new required field
+//! makes the whole message unreadable, and a new field that is always written halts older members
+//! at the next log entry. The fixtures are exactly what 0.2.0 writes and must not be changed.
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -32,7 +32,7 @@ const MESSAGES: [&str; 13] = [
     r#"{"book": {"1": "n1:2380", "2": {"addr": "n2:2380", "key": KEY}}}"#,
 ];
 
-/// What others decide by.
+/// The facts on which other members base their decisions.
 const FACTS: &str = r#"{"facts": {"raft_id": 2, "name": "n2", "serial": 39, "round": 7,
     "has_postgres": true, "state": "running", "role": "replica", "postmaster_alive": true,
     "data": {"Present": {"system_identifier": "7", "timeline": 2, "lsn": 9, "was_primary": true,
@@ -52,7 +52,8 @@ const FACTS: &str = r#"{"facts": {"raft_id": 2, "name": "n2", "serial": 39, "rou
         "synchronous_standby_names": "n3", "synchronous_commit": "on", "names_are_ours": true,
         "waits_since": 4, "waits_for": {"n3": 5}, "names_from_the_start": true, "slots": []}}}"#;
 
-/// In each greeting. One that cannot be read says that there is no cluster.
+/// The founding status sent in every handshake. If it cannot be parsed, the receiver concludes that
+/// no cluster exists.
 const STANDING: &str = r#"{"cluster_id": "c", "cluster_epoch": 1, "voted_for": 1,
     "heard_of": {"cluster_id": "c", "name": "n1", "addr": "n1:2380"}}"#;
 
@@ -97,7 +98,8 @@ const RECORD: &str = r#"{"voted_for": 1, "genesis": {"cluster_id": "c", "voters"
     "cluster_id": "c", "cluster_epoch": 1, "relinquished_epoch": 3,
     "promise": {"epoch": 4, "ttl_ms": 3000}}"#;
 
-/// A text of before, and what this version makes of it.
+/// Returns a fixture from the older version and the result of parsing and reserializing it with
+/// this version.
 fn again<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
     let before = before.replace("MEMBER", MEMBER).replace("KEY", KEY);
     let read = serde_json::from_str::<T>(&before);
@@ -106,7 +108,7 @@ fn again<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
     [before.parse().expect("it is JSON"), written]
 }
 
-/// True where the later text says all that the earlier one does. It may say more.
+/// Returns true if `now` contains everything in `before`. It may contain additional fields.
 fn says_as_much(before: &Value, now: &Value) -> bool {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
@@ -123,7 +125,8 @@ fn says_as_much(before: &Value, now: &Value) -> bool {
     }
 }
 
-/// A leader whose renewals are not understood loses its lease, and a member whose facts cannot be read never leads.
+/// A leader whose renewals cannot be parsed loses its lease, and a member whose facts cannot be
+/// parsed never becomes the leader.
 /// Spec: CON-25.
 #[test]
 fn members_of_two_versions_understand_each_other() {
@@ -135,7 +138,7 @@ fn members_of_two_versions_understand_each_other() {
     assert!(says_as_much(&before, &now), "{before}\nis now\n{now}");
 }
 
-/// Each member stops at an entry that it cannot read, or that says more than it knows.
+/// A member halts at a log entry that it cannot parse or that contains unknown fields.
 /// Spec: CON-25.
 #[test]
 fn the_log_has_one_form_in_two_versions() {
@@ -148,7 +151,7 @@ fn the_log_has_one_form_in_two_versions() {
     assert_eq!(before, now);
 }
 
-/// It would vote twice, or found a second cluster. Promise P3.
+/// Otherwise the node could vote twice or form a second cluster. Promise P3.
 #[test]
 fn a_node_remembers_its_votes_over_an_upgrade() {
     let [before, now] = again::<FoundingRecord>(RECORD);

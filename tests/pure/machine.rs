@@ -1,6 +1,8 @@
-//! The machine's contract: what is written, when, and which answers still count.
+//! Tests the contract of the state machine: what is persisted, when, and which results are still
+//! accepted.
 //!
-//! `tests/flows.rs` asks the same of whole runs; here each clause stands alone, on `replica_build`.
+//! The flow tests check the same contract over complete runs. Here each rule is tested in
+//! isolation, using `replica_build`.
 use std::io;
 
 use surus::pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
@@ -11,7 +13,7 @@ use surus::pure::operation::{
 
 type Effects = Vec<Effect<ReplicaBuild>>;
 
-/// Records in memory; refuses when it is full.
+/// An in-memory journal that fails when `full` is set.
 #[derive(Default)]
 struct Memory {
     records: Vec<Record<ReplicaBuild>>,
@@ -36,7 +38,7 @@ fn knowledge() -> ReplicaBuild {
     ReplicaBuild::new("n1", WipePermission::OwnLeftovers, vec![], ReinitOptions::default())
 }
 
-/// Somebody leads who can be copied from.
+/// Returns an event that announces a leader that can serve as the source.
 fn situation_changed() -> Input<ReplicaBuild> {
     let offer = Offer { source: source(), kind: OfferKind::Leader };
     Input::Event(Event::TopologyChanged {
@@ -48,7 +50,7 @@ fn situation_changed() -> Input<ReplicaBuild> {
     })
 }
 
-/// A machine in `clearing` on its third visit, its journal and what it asked for.
+/// Returns a machine in `clearing` on its third visit, with its journal and its latest effects.
 fn clearing() -> (Machine<ReplicaBuild>, Memory, Effects) {
     let (mut machine, step) = Machine::start(knowledge());
     let mut journal = Memory::default();
@@ -218,8 +220,9 @@ fn a_machine_says_what_it_waits_for() {
     );
 }
 
-/// A flow whose chart has what `replica_build` lacks: an edge without target. The chart is read at
-/// run time, and the names stand here by hand as `statecharts/build.rs` would write them.
+/// A flow whose chart has a targetless transition, which `replica_build` lacks. The chart is
+/// interpreted at run time, and its names are written here manually as the build script would
+/// generate them.
 mod stays {
     use std::borrow::Cow;
     use std::fmt;

@@ -1,4 +1,5 @@
-//! The decisions: configuration, flows, machines and consensus as values, with made-up inputs.
+//! Tests of the decision logic (configuration, flows, state machines and consensus) with fake
+//! inputs.
 mod config;
 mod consensus;
 mod flows;

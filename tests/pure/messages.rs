@@ -1,4 +1,4 @@
-//! Messages between nodes, and which nodes may send them.
+//! Tests of peer messages and of which nodes may send them.
 use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::state::Member;
 use surus::pure::consensus::message::{Genesis, Named, PeerMessage};
@@ -7,7 +7,7 @@ fn member(key: Option<NodeKey>) -> Member {
     Member { name: "a".into(), raft_addr: "a:1".into(), key, ..Member::default() }
 }
 
-/// An older receiver stops at a member with a key.
+/// An older receiver halts on a `Member` that contains a key.
 #[test]
 fn a_key_travels_beside_the_member_and_a_token_only_with_its_owner() {
     let (key, token) = (NodeKey([1; 32]), NodeKey([2; 32]));

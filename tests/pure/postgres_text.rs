@@ -1,4 +1,5 @@
-//! What we write, read by a real PostgreSQL. Where none is installed these tests say so and pass.
+//! Checks the text that Surus generates against a real PostgreSQL. If PostgreSQL is not installed,
+//! these tests print a notice and pass.
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,7 @@ fn postgresql(text: &str) -> Postgresql {
     config(text).postgresql.expect("a postgresql section")
 }
 
-/// The programs of the newest PostgreSQL here.
+/// Returns the binary directory of the newest installed PostgreSQL.
 fn bin_dir(dir: &Path) -> Option<PathBuf> {
     let found = find_bin_dir(&postgresql(&node(dir, "")));
     if let Err(message) = &found {
@@ -45,7 +46,7 @@ fn bin_dir(dir: &Path) -> Option<PathBuf> {
     found.ok()
 }
 
-/// The value a server would have that starts from `dir`'s postgresql.conf.
+/// Returns the value of a parameter for a server started with the postgresql.conf in `dir`.
 fn asked(bin: &Path, dir: &Path, arguments: &[String], name: &str) -> String {
     let output = Command::new(bin.join("postgres"))
         .args(["-C", name, "-D", "/", "-c"])
@@ -154,7 +155,7 @@ fn libpq_reads_our_connection_strings() {
     let version = program_version(&bin).expect("a version");
     let text = user_conninfo(&user, &address, Some("x y"), version);
     let output = Command::new(bin.join("pg_isready")).args(["-d", &text]).output().expect("runs");
-    // 2 is: no answer. A string that cannot be read is 3.
+    // Exit code 2 means no response. An invalid connection string would give 3.
     assert_eq!(output.status.code(), Some(2), "{text}");
 }
 
@@ -234,12 +235,12 @@ fn a_directory_of_files_is_read_in_order_and_a_missing_one_is_a_fault() {
     assert!(faults[0].to_string().contains("none.yml: cannot be read"), "{}", faults[0]);
 }
 
-/// The parameters of a configuration file that the server in `dir` refuses, each with the reason;
-/// empty when it would start with them. Names it does not know come first, all at once; only when
-/// there are none does it look at values.
+/// Returns the parameters in a configuration file that the `postgres` binary in `dir` rejects, each
+/// with the reason. The result is empty if the server would start. PostgreSQL reports all unknown
+/// names first and checks values only if every name is known.
 fn refused_parameters(dir: &Path, file: &Path) -> std::io::Result<Vec<(String, String)>> {
     let output = Command::new(dir.join("postgres"))
-        // Asking for a parameter is all that root may do, and starts nothing.
+        // Printing a parameter is the only action that root may run, and it starts no server.
         .args(["-C", "port", "-D", "/", "-c"])
         .arg(format!("config_file={}", file.display()))
         .env("LC_ALL", "C")

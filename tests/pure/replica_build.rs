@@ -1,5 +1,5 @@
-//! Replica builds step by step: which method from whom, what follows a failure, what an operator
-//! may ask for. `tests/flows.rs` asks of whole runs that they are safe.
+//! Step-by-step tests of replica builds: the choice of method and source, the handling of failures,
+//! and operator options. The flow tests check the safety of complete runs.
 mod lost_source;
 
 use std::collections::BTreeMap;
@@ -30,12 +30,12 @@ impl Journal<ReplicaBuild> for Nowhere {
     }
 }
 
-/// A build and what it wants done now.
+/// A build and its currently requested operation.
 struct Build {
     machine: Machine<ReplicaBuild>,
     operation: Option<Operation>,
     waits_ms: Option<u64>,
-    /// The methods that the configuration names by now; empty: it is not known.
+    /// The currently configured methods; empty if unknown.
     configured: Vec<Method>,
 }
 
@@ -44,7 +44,7 @@ impl Build {
         Build::permitted(WipePermission::OwnLeftovers, methods, reinit)
     }
 
-    /// A copy lies there, and the operator wants another.
+    /// Creates a build for an operator's reinitialize request on a node that already has data.
     fn asked(methods: Vec<Method>) -> Build {
         let permission = WipePermission::Operator { what: "reinitialize".into() };
         Build::permitted(permission, methods, ReinitOptions::default())
@@ -106,7 +106,7 @@ impl Build {
         }))
     }
 
-    /// Goes on until a method runs; which, and from whom.
+    /// Advances until a method runs, and returns the method and its source.
     fn copying(&mut self) -> (String, Option<String>) {
         while !matches!(self.operation, Some(Operation::CopyCluster { .. })) {
             let before = self.machine.visit();
@@ -196,14 +196,14 @@ fn the_second_best_source_has_its_turn_within_the_attempt() {
     assert_eq!(build.copying(), ("restore".into(), from("tagged")));
     build.failed("exit code 1");
     build.elapsed(Delay::RetryDelay);
-    // Of what failed last time nothing is forgotten: a third one comes first now.
+    // Failures from the previous attempt are remembered, so a third source is now tried first.
     let mut offers = offers();
     offers.insert(2, offer("late", OfferKind::CloneFrom));
     build.situation_changed(Some("lead"), &offers);
     assert_eq!(build.copying(), ("basebackup".into(), from("late")));
 }
 
-/// Two that cannot be copied took turns, and the leader was never asked. Promise P7.
+/// Otherwise two unusable sources could alternate and the leader would never be tried. Promise P7.
 #[test]
 fn a_method_that_is_tried_once_in_a_round_gets_to_every_source() {
     let mut offers = offers();
@@ -254,7 +254,8 @@ fn keep_data_means_keep_also_when_everything_failed() {
         assert_eq!(build.failed("the repository is away"), State::BackingOff);
         build.elapsed(Delay::RetryDelay);
     }
-    // The next method that does not keep clears, with the permission that was given once.
+    // The next method without keep_data clears the directory, using the operator's one-time
+    // permission.
     let mut build = Build::asked(vec![delta, method("basebackup")]);
     build.situation_changed(Some("lead"), &offers());
     build.done();
@@ -269,7 +270,7 @@ fn keep_data_means_keep_also_when_everything_failed() {
     assert_eq!(build.operation, Some(Operation::ClearDataDirectory { permission: ours }));
 }
 
-/// What was to be removed may be what the others need when their leader is gone.
+/// The data to be removed may be needed by the other members when their leader is gone.
 #[test]
 fn a_copy_is_not_removed_while_nobody_leads() {
     let mut build = Build::asked(vec![method("basebackup")]);
@@ -280,7 +281,7 @@ fn a_copy_is_not_removed_while_nobody_leads() {
     );
     assert_eq!(build.elapsed(Delay::LeaderlessDelay), State::Leaderless);
     assert_eq!(build.situation_changed(None, &offers()), State::Cancelled);
-    // From where it was removed there is no way back.
+    // Once the data has been removed, the build can no longer be abandoned.
     let mut build = Build::asked(vec![method("basebackup")]);
     build.situation_changed(Some("lead"), &offers());
     build.copying();
@@ -310,7 +311,7 @@ fn without_a_leader_only_what_needs_none_is_run() {
     let standby = Operation::StartPostgres { start_as: StartAs::Standby { source: None } };
     assert_eq!(build.operation, Some(standby));
     assert_eq!(build.done(), State::Restored);
-    // With no method of that kind it waits, and says for what.
+    // Without a no_leader method, the build waits and reports what it is waiting for.
     let mut build = Build::new(vec![method("rsync")], ReinitOptions::default());
     build.elapsed(Delay::LeaderlessDelay);
     assert_eq!(build.situation_changed(None, &[]), State::Leaderless);
@@ -325,7 +326,7 @@ fn with_a_leader_such_a_method_is_an_ordinary_one() {
     let mut build = Build::new(vec![backup], ReinitOptions::default());
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.copying(), ("backup".into(), from("tagged")));
-    // A standby cluster without a leader has its remote to copy from.
+    // A standby cluster without a leader can copy from its remote primary.
     let remote = Some(Remote { source: Some(source("remote")), methods: vec![] });
     let standby = StandbyStatus { remote, ..StandbyStatus::default() };
     let situation = Situation { standby, ..Situation::default() };
@@ -361,8 +362,9 @@ fn a_copy_outlives_its_leader_and_follows_whoever_leads_then() {
     assert_eq!(build.situation_changed(Some("lead"), &offers()), State::Copied);
 }
 
-/// PostgreSQL follows whom it was started with, whoever is heard of meanwhile (seed 206 of the
-/// simulator waited an hour for a stream from nobody).
+/// PostgreSQL follows the upstream that it was started with, even if another leader is announced in
+/// the meantime. Otherwise the build would wait for replication from no upstream (simulator seed
+/// 206).
 #[test]
 fn a_leader_that_is_heard_of_while_the_copy_starts_is_no_upstream_yet() {
     let mut build = started(&["basebackup"]);
@@ -388,8 +390,8 @@ fn a_leader_that_is_heard_of_while_the_copy_starts_is_no_upstream_yet() {
     );
 }
 
-/// The copy was made of an old leader's data, and may hold what the new one never had: then it never streams,
-/// and has to be compared.
+/// The base backup was taken from the old leader and may contain WAL that the new leader never had.
+/// Such a replica would never stream, so its history has to be compared.
 #[test]
 fn a_copy_that_was_begun_under_another_lease_is_compared() {
     for (epoch, left) in [(1, State::CatchingUp), (2, State::Copied)] {
@@ -432,8 +434,8 @@ fn what_the_operator_asked_for_holds_until_it_is_done() {
     assert_eq!(build.failed("no"), State::BackingOff, "basebackup would not keep");
 }
 
-/// The only method could not work, and `basebackup` was configured for it. The build went on with the one that it had
-/// begun with, also after a restart of its daemon. Promise P7.
+/// The only method cannot work, and the operator configures `basebackup` instead. The build must
+/// not stay with the method that it started with, including after a daemon restart. Promise P7.
 #[test]
 fn a_build_takes_the_methods_that_are_configured_by_now() {
     let mut build = started(&["broken"]);
@@ -461,7 +463,7 @@ fn a_build_takes_the_methods_that_are_configured_by_now() {
     assert_eq!(ordered.copying().0, "broken", "a person wants this one");
 }
 
-/// A standby cluster that follows an archive alone has no server to copy from.
+/// A standby cluster that follows only an archive has no server to copy from.
 #[test]
 fn the_leader_of_a_standby_cluster_copies_from_its_remote() {
     let topology = |host: Option<&str>| {
@@ -493,9 +495,10 @@ fn the_phases_of_a_build_are_shown_in_words() {
 }
 
 // ---------------------------------------------------------------------------------------------
-// Whom one could copy from
+//
+// Ranking of base backup sources
 
-/// Name, timeline, bytes behind, streams it serves, tags.
+/// Name, timeline, lag in bytes, number of WAL senders, and tags.
 type Row<'a> = (&'a str, u32, u64, usize, serde_json::Value);
 
 fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {

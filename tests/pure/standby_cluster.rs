@@ -1,5 +1,5 @@
-//! Strict mode: commits of a new leader wait for a standby from the start, except in a cluster that
-//! only follows another.
+//! Tests strict synchronous mode: commits on a new leader wait for a standby from the start, except
+//! in a standby cluster.
 use surus::pure::cluster::state::{ClusterState, Standby};
 use surus::pure::config::{Dynamic, StandbyCluster, SynchronousMode};
 

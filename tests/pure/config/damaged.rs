@@ -1,10 +1,10 @@
-//! Damaged and arbitrary text: nothing panics, and no secret is shown.
+//! Tests with corrupted and arbitrary input: nothing panics and no secret is revealed.
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
 
-/// The sample with some lines dropped, doubled, cut, indented or overwritten.
+/// Generates the sample with some lines removed, duplicated, truncated, indented or overwritten.
 fn mutated() -> impl Strategy<Value = String> {
     let lines: Vec<&str> = SAMPLE.lines().collect();
     let count = lines.len();

@@ -1,4 +1,4 @@
-//! The section `bootstrap`, and the methods that create clusters and replicas.
+//! Tests of the `bootstrap` section and of the bootstrap and replica creation methods.
 use serde_json::json;
 use surus::pure::config::CreateMethod;
 
@@ -25,8 +25,8 @@ fn a_method_that_is_named_must_work() {
     assert!(faults(&null)[0].contains("bootstrap.pitr.recovery_conf: is empty"), "{null}");
 }
 
-/// Flags are Python's: the text "false" is true. Strings that a target's end would contradict are
-/// refused before anything is restored.
+/// Flags follow Python's truthiness, so the string "false" is true. Recovery target settings that
+/// cannot produce a new cluster are rejected before anything is restored.
 /// Spec: B-13, B-18.
 #[test]
 fn a_methods_flags_and_targets_are_read_as_patroni_reads_them() {
@@ -47,7 +47,7 @@ fn a_methods_flags_and_targets_are_read_as_patroni_reads_them() {
     assert!(read(&conf("pause_at_recovery_target: false, recovery_target_name: x")).is_ok());
 }
 
-/// A section that is no map is named before anything is copied.
+/// A section that is not a map is reported before any data is copied.
 /// Spec: M-7.
 #[test]
 fn a_replica_methods_section_must_be_a_map() {
@@ -73,7 +73,7 @@ fn users_are_warned_of_and_an_empty_password_is_none() {
     assert_eq!(config.superuser.password, None);
 }
 
-/// Surus's own ordered list; initdb only where it is named.
+/// The ordered `methods` list is a Surus extension. initdb is used only if it is listed.
 #[test]
 fn methods_are_tried_in_the_order_of_the_file() {
     let file = |list: &str| {

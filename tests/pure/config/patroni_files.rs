@@ -1,4 +1,4 @@
-//! Files as they were written for Patroni.
+//! Tests with configuration files written for Patroni.
 use surus::pure::config::CreateMethod;
 
 use super::*;
@@ -16,7 +16,7 @@ fn a_patroni_file_is_read_whole() {
     assert_eq!(config.tags.shown()["datacenter"], "east");
 }
 
-/// Spilo writes the node's name into `postgresql`, and its methods under an older key.
+/// Spilo puts the node name in `postgresql` and lists its replica methods under an older key.
 #[test]
 fn a_file_in_spilos_form_is_read_as_patroni_reads_it() {
     let text = "\
@@ -81,7 +81,7 @@ fn its_bootstrap_and_postgresql_sections_mean_what_patroni_means() {
     assert_eq!(basebackup, ["--max-rate=100M", "--progress"]);
 }
 
-/// Patroni's needs none of them: it is a voter without a name.
+/// Patroni's Raft controller needs none of these keys, because it is an unnamed voter.
 /// Spec: CL-8.
 #[test]
 fn a_raft_controllers_file_is_told_what_a_witness_needs() {
@@ -91,7 +91,8 @@ fn a_raft_controllers_file_is_told_what_a_witness_needs() {
     }
 }
 
-/// The cluster was to go back to that moment, and nothing said that it would not. Source: patroni/patroni#1870.
+/// Otherwise a user who expects point-in-time recovery gets no hint that it will not happen.
+/// Source: patroni/patroni#1870.
 #[test]
 fn recovery_settings_without_effect_are_told() {
     let conf = "{restore_command: c, Recovery_Target_Time: '2021-03-04', \

@@ -1,16 +1,17 @@
-//! Addresses and keys of members: who tells them, and which are believed.
+//! Tests how members publish their addresses and keys, and which of these are trusted.
 use surus::pure::cluster::membership::node_key::NodeKey;
 
 use super::*;
 
-/// This node runs the new version from now on, and has a key.
+/// Upgrades a node to the new version and gives it a key.
 fn upgrade(net: &mut Net, i: usize) {
     let known = net.cores[i].cluster().members[&(100 + i as u64)].clone();
     net.cores[i].set_key(NodeKey([i as u8; 32]));
     net.cores[i].set_member(Member { version: "0.2.0".into(), ..known });
 }
 
-/// An upgrade can be taken back until then; afterwards the log has what older versions cannot read.
+/// Until then the upgrade can be rolled back. Afterwards the Raft log contains entries that older
+/// versions cannot read.
 /// Spec: CON-22, SEC-17.
 #[test]
 fn members_tell_their_keys_ten_minutes_after_the_last_upgrade() {
@@ -30,7 +31,7 @@ fn members_tell_their_keys_ten_minutes_after_the_last_upgrade() {
     assert_eq!(told(&net), 3);
 }
 
-/// The operator has seen that the new version works.
+/// The operator has confirmed that the new version works.
 /// Spec: CON-22.
 #[test]
 fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
@@ -49,7 +50,8 @@ fn members_tell_their_keys_at_once_when_the_upgrade_is_ended() {
     assert!(has_keys(&net));
 }
 
-/// It knows one member, which is not the arbiter, and the book that this one sent first was lost.
+/// The joining node knows only one member, which is not the arbiter, and the first address book
+/// from that member was lost.
 #[test]
 fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
     let mut net = Net::new(3);
@@ -74,8 +76,9 @@ fn a_member_that_still_asks_to_be_let_in_is_sent_the_book_again() {
     assert!(outputs.iter().any(is_passed_on), "the arbiter decides: {outputs:?}");
 }
 
-/// It has another address, which no member dials, and hears no arbiter: any member passes its word on.
-/// A member that is connected is not moved by what another one says in its name.
+/// The member has a new address that no member dials, and it cannot reach the arbiter, so any
+/// member forwards its join request. A connected member is not moved by a request that another node
+/// sends in its name.
 /// Spec: CON-2, CON-10.
 #[test]
 fn a_member_whose_address_changed_is_dialled_there() {
@@ -105,8 +108,8 @@ fn a_member_whose_address_changed_is_dialled_there() {
     assert_eq!(net.voters(holder), 3, "it keeps its vote");
 }
 
-/// The others need its vote for a majority, and have no other way to its new address. What it says itself does not
-/// count there.
+/// The other members need the moved member's vote for a majority and cannot learn its new address
+/// in any other way. The member's own claim is not trusted in this situation.
 /// Spec: CON-10.
 #[test]
 fn without_a_majority_a_moved_member_is_dialled_by_order_alone() {
@@ -128,8 +131,8 @@ fn without_a_majority_a_moved_member_is_dialled_by_order_alone() {
     }
 }
 
-/// A node that lost its state has its old name and address, and another id. The member of the old
-/// id is removed.
+/// A node that lost its state has the same name and address but a new ID. The member with the old
+/// ID is removed.
 #[test]
 fn a_node_without_its_state_directory_takes_its_former_place() {
     let mut net = Net::new(3);
@@ -151,7 +154,7 @@ fn a_node_without_its_state_directory_takes_its_former_place() {
     assert!(members.contains_key(&900) && !members.contains_key(&former), "{members:?}");
 }
 
-/// A cluster that was restored from a snapshot may run where none of these members was.
+/// A cluster restored from a snapshot may run on hosts that were never members of the old cluster.
 #[test]
 fn a_node_without_a_majority_believes_a_partner_that_was_no_member() {
     let mut net = Net::new(4).without(3);
@@ -174,7 +177,8 @@ fn members_name_members_with_their_keys() {
     assert!(net.cores[0].known_keys().is_of_member(key));
 }
 
-/// A machine was copied with its `raft.data_dir`, and both renewed the lease that was on it. Promise P1.
+/// A machine was cloned together with its `raft.data_dir`. If both copies ran, both would renew the
+/// same lease and violate promise P1.
 #[test]
 fn of_a_node_and_its_copy_the_one_that_the_log_names_goes_on() {
     let mut net = Net::new(3);

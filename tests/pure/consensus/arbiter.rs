@@ -1,4 +1,5 @@
-//! The Raft leader beside the elections of a holder: what it sees, and what it leaves alone.
+//! Tests of the arbiter (the Raft leader) other than the election of a lease holder: what it
+//! observes and what it must not change.
 use surus::pure::cluster::NEVER;
 use surus::pure::cluster::facts::Phase;
 use surus::pure::cluster::state::Status;
@@ -11,13 +12,13 @@ impl Net {
         (0..self.cores.len()).find(leads).expect("somebody arbitrates")
     }
 
-    /// The first node that is neither this holder nor the arbiter.
+    /// Returns the first node that is neither the given holder nor the arbiter.
     pub(super) fn third(&self, holder: usize) -> usize {
         let arbiter = self.arbiter();
         (0..self.cores.len()).find(|i| *i != holder && *i != arbiter).expect("there are three")
     }
 
-    /// Runs until the lease is renewed; its new deadline.
+    /// Runs until the lease is renewed and returns the new deadline.
     pub(super) fn renewed(&mut self, holder: usize) -> Option<u64> {
         let before = self.deadlines[holder];
         while self.deadlines[holder] == before {
@@ -27,7 +28,7 @@ impl Net {
     }
 }
 
-/// No renewal shows it then.
+/// Without a lease holder, no renewals demonstrate that a majority is reachable.
 #[test]
 fn a_majority_is_seen_while_nobody_leads() {
     let mut net = Net::new(3);
@@ -45,8 +46,8 @@ fn a_majority_is_seen_while_nobody_leads() {
     assert!(seen(&net) + 2000 < net.now, "nobody answers");
 }
 
-/// The death of the leader shall not cost an election of the arbiter, too. It stayed one where each attempt to
-/// hand that over met the moment in which Raft counts its answers anew.
+/// The leader's death must not also require a Raft election. The transfer must succeed even if an
+/// attempt coincides with Raft resetting its record of recent responses.
 #[test]
 fn a_leader_does_not_stay_the_arbiter() {
     let mut net = Net::new(3);
@@ -59,7 +60,7 @@ fn a_leader_does_not_stay_the_arbiter() {
     assert_ne!(net.arbiter(), arbiter);
 }
 
-/// Positions and renewals go from node to node, and are written nowhere.
+/// WAL positions and lease renewals are sent directly between nodes and are never persisted.
 /// Spec: HA-4.
 #[test]
 fn an_idle_cluster_writes_nothing_and_asks_for_no_promise() {
@@ -81,7 +82,8 @@ fn an_idle_cluster_writes_nothing_and_asks_for_no_promise() {
     assert!(!net.events.iter().any(|(_, event)| began(event)), "an arbiter answers");
 }
 
-/// The operator was told that a majority is missing, and could not know whether the order would still be carried out.
+/// Otherwise the operator would get a missing-majority error and could not know whether the request
+/// will still be applied.
 #[test]
 fn what_a_dead_arbiter_was_asked_for_can_be_proposed_again() {
     let mut net = Net::new(3);
@@ -100,7 +102,8 @@ fn what_a_dead_arbiter_was_asked_for_can_be_proposed_again() {
     assert_eq!(told(&mut net, 41), (41, String::from("Ok(Done)")));
 }
 
-/// Its sender has taken that for lost, and proposed it again. A version of before names no term.
+/// The sender has treated such a proposal as lost and has proposed it again. Older versions send no
+/// term.
 #[test]
 fn what_another_arbiter_was_asked_for_is_not_taken() {
     let mut net = Net::new(3);
@@ -122,7 +125,8 @@ fn what_another_arbiter_was_asked_for_is_not_taken() {
     assert_eq!(has, [true, true, false]);
 }
 
-/// A new member gets the whole state in one message, into which this configuration would not fit.
+/// A new member receives the complete state in one message, and this configuration would not fit
+/// into it.
 #[test]
 fn a_configuration_that_is_too_long_is_refused_at_once() {
     let mut net = Net::new(3);
@@ -135,8 +139,8 @@ fn a_configuration_that_is_too_long_is_refused_at_once() {
     assert!(told.1.starts_with("Ok(Refused(\"the dynamic configuration would have"), "{}", told.1);
 }
 
-/// Without the refusal the operator would read of a missing majority, and not which member is to be
-/// upgraded.
+/// Without this rejection, the operator would get a missing-majority error instead of the name of
+/// the member to upgrade.
 #[test]
 fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
     let order = || {
@@ -155,7 +159,8 @@ fn what_a_member_cannot_read_is_refused_at_once_by_its_name() {
     assert!(told.starts_with("Ok(Refused(\"n0 runs surus"), "{told}");
 }
 
-/// It seems to answer still. With the other's vote gone, what is left would be no majority.
+/// The dead voter still appears reachable. If the other vote were removed, the live voters would
+/// not form a majority.
 #[test]
 fn a_vote_is_kept_beside_a_voter_that_died_just_now() {
     let mut net = Net::new(3);
@@ -168,7 +173,7 @@ fn a_vote_is_kept_beside_a_voter_that_died_just_now() {
     assert_eq!(net.cores[arbiter].group().map(|group| group.voters().len()), Some(3));
 }
 
-/// REST, metrics and `ctl` show Raft as this view has it.
+/// The REST API, the metrics and `ctl` all report the Raft state from this view.
 #[test]
 fn a_view_shows_the_group_and_whether_a_majority_is_there() {
     let mut net = Net::new(3);
@@ -197,7 +202,7 @@ fn a_view_shows_the_group_and_whether_a_majority_is_there() {
     assert_eq!(net.cores[holder].disconnected().count(), 2);
 }
 
-/// No other arbiter would know since when the cluster had no leader.
+/// A different arbiter would not know how long the cluster has been without a leader.
 #[test]
 fn an_arbiter_that_leads_next_stays_until_its_promotion_is_timed() {
     let mut net = Net::of_this_version(3);
@@ -241,8 +246,8 @@ fn a_lease_ends_for_its_holder_first_and_not_in_a_pause() {
     assert_eq!(known(&net, arbiter), [None; 2]);
 }
 
-/// While a stopped node is away it must not count for a majority, and it counts again when its
-/// daemon goes on after all.
+/// A stopped node must not count toward the majority. It becomes a voter again if its daemon
+/// continues to run after all.
 #[test]
 fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
     for is_arbiter in [false, true] {
@@ -266,7 +271,7 @@ fn a_node_that_stops_gives_its_vote_up_until_it_goes_on() {
     }
 }
 
-/// The last vote stays. Its node waited for the others until a limit ended that.
+/// The last voter keeps its vote. It must not wait for the other nodes until a timeout expires.
 #[test]
 fn of_several_nodes_that_stop_none_waits_for_the_others() {
     let mut net = Net::new(3);
@@ -298,7 +303,7 @@ fn a_member_speaks_for_itself_alone() {
     assert_eq!(net.cores[arbiter].group().map(|group| group.voters().len()), Some(3));
 }
 
-/// Nothing on a node whose disk hangs can stop PostgreSQL any sooner than the end of the lease.
+/// On a node whose disk hangs, nothing can stop PostgreSQL before the lease expires.
 #[test]
 fn a_leader_whose_disk_hangs_gives_way_to_one_that_can_lead() {
     for (disk_hangs, others_follow) in [(true, true), (true, false), (false, true)] {
@@ -317,7 +322,7 @@ fn a_leader_whose_disk_hangs_gives_way_to_one_that_can_lead() {
     }
 }
 
-/// Not before its guard has a deadline again. Promise P1.
+/// The leader yields only after its guard has a deadline again. Promise P1.
 /// Spec: PA-40.
 #[test]
 fn a_replaced_leader_whose_disk_hangs_gives_way_in_a_pause() {
@@ -347,8 +352,8 @@ fn a_replaced_leader_whose_disk_hangs_gives_way_in_a_pause() {
     }
 }
 
-/// Its PostgreSQL does not start, and the replicas that follow it get nothing from the other site. One that is being
-/// rewound is waited for. Promise P7.
+/// The standby leader's PostgreSQL does not start, so its replicas receive no WAL from the other
+/// site. A standby leader that is being rewound keeps the lease. Promise P7.
 #[test]
 fn a_standby_leader_without_postgresql_gives_way() {
     for (phase, gives_way) in [(Phase::LeadingStandby, true), (Phase::Rejoining, false)] {

@@ -1,12 +1,12 @@
-//! The way into the first cluster, or into one that is there.
+//! Tests of forming the initial cluster and of joining an existing one.
 use std::convert::Infallible;
 
 use surus::pure::consensus::membership::founding::HeardOf;
 
 use super::*;
 
-/// Without the message the voters would learn of the founding only when they greet the founder
-/// again, and wait for an election.
+/// Without this message, the voters would learn of the new cluster only at their next handshake
+/// with the founder, and would wait for an election.
 #[test]
 fn the_founder_tells_the_first_voters_and_stands_at_once() {
     let mut net = Net::new(3);
@@ -38,8 +38,8 @@ fn the_others_found_without_a_founder_that_died() {
     assert!(ids[0].is_some() && ids[0] == ids[1], "{ids:?}");
 }
 
-/// The message is for the id of a node that was at this address before and is no more. Taken for an
-/// invitation it would keep the present node outside for ever.
+/// The message is addressed to the ID of a former node at this address. If it were treated as an
+/// invitation, the current node could never join.
 #[test]
 fn a_message_for_its_former_self_lets_no_node_in() {
     let mut net = Net::new(3).without(2);
@@ -59,7 +59,7 @@ fn a_message_for_its_former_self_lets_no_node_in() {
     assert!(is_in_after(beat(102)));
 }
 
-/// Two of one name found nothing together.
+/// The two names are equivalent, so these nodes must not form a cluster together.
 #[test]
 fn two_of_one_name_do_not_found_a_cluster() {
     let mut net = Net::named(&["x-y", "n1", "x.y"]);
@@ -69,7 +69,7 @@ fn two_of_one_name_do_not_found_a_cluster() {
     assert!(waits.contains("x-y at") && waits.contains("x.y at"), "{waits}");
 }
 
-/// What a node whose state directory was moved aside begins with.
+/// Returns a node as it starts after its state directory was moved aside.
 fn without_state(i: usize, founding_record: FoundingRecord, now: u64) -> Consensus {
     let addr = |i: usize| format!("127.0.0.1:{}", 9000 + i);
     let member = Member { name: format!("n{i}"), raft_addr: addr(i), ..Member::default() };
@@ -88,8 +88,9 @@ fn without_state(i: usize, founding_record: FoundingRecord, now: u64) -> Consens
     })
 }
 
-/// "Move it aside, the node comes back" was followed on two of three while the third was down: their data, or
-/// what they once heard, says that there was a cluster, and they found no other.
+/// The state of two nodes out of three was moved aside while the third was down. Their data
+/// directory or an earlier handshake shows that a cluster existed, so they must not form a second
+/// one.
 #[test]
 fn two_of_three_without_their_state_found_no_second_cluster() {
     let heard_of =
@@ -118,7 +119,7 @@ fn two_of_three_without_their_state_found_no_second_cluster() {
         if fresh {
             continue;
         }
-        // All three are there, and none belongs to a cluster: nothing is left that could be doubled.
+        // All three nodes are up and none belongs to a cluster, so no second cluster can result.
         net.up[2] = true;
         net.queue.push_back((2, Input::Local(Box::new(facts(2)))));
         (0..3).for_each(|i| net.greet(i));
@@ -127,8 +128,9 @@ fn two_of_three_without_their_state_found_no_second_cluster() {
     }
 }
 
-/// A partner that is silent is not waited for, see above; one that refuses may hold the cluster
-/// that the two have forgotten. It is enough that the voter was refused.
+/// Cluster formation does not wait for an unreachable partner (see above). A partner that rejects
+/// the connection, however, may belong to the cluster that the other two have forgotten. Rejecting
+/// only the voter is enough to block formation.
 #[test]
 fn a_partner_that_answers_and_refuses_stops_the_founding() {
     for refused in [0, 1] {
@@ -140,7 +142,7 @@ fn a_partner_that_answers_and_refuses_stops_the_founding() {
         assert!(net.cores.iter().all(|core| core.founding_record().cluster_id.is_none()));
         let waits = net.cores[refused].view(net.now).joining.unwrap_or_default();
         assert!(waits.starts_with(&addr) && waits.contains(reason), "{waits}");
-        // The partner lets them in now, and belongs to no cluster.
+        // The partner now accepts the connections and belongs to no cluster.
         net.up[2] = true;
         net.queue.push_back((2, Input::Local(Box::new(facts(2)))));
         (0..3).for_each(|i| net.greet(i));
@@ -149,7 +151,8 @@ fn a_partner_that_answers_and_refuses_stops_the_founding() {
     }
 }
 
-/// Who was heard once is remembered, on disk too, and told to the others.
+/// A member of an existing cluster that was seen once is remembered, also on disk, and is reported
+/// to the other nodes.
 #[test]
 fn a_member_of_a_cluster_that_was_heard_once_is_not_forgotten() {
     let mut net = Net::new(3).without(2);

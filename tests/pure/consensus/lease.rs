@@ -1,4 +1,4 @@
-//! The lease: who is granted it, and until when it counts.
+//! Tests of the lease: which node is granted it and when it expires.
 use surus::pure::cluster::NEVER;
 
 use super::*;
@@ -28,7 +28,7 @@ fn when_the_holder_dies_another_is_granted_the_lease_after_the_ttl() {
     assert!(net.now < died + 3500, "took {} ms", net.now - died);
 }
 
-/// At the default ttl the lease was declared over up to a fifth of a second late.
+/// With regular ticks at the default ttl, the expiry would be detected up to 200 ms late.
 #[test]
 fn the_arbiter_looks_at_a_lease_when_it_ends() {
     let mut net = Net::new(3);
@@ -43,7 +43,8 @@ fn the_arbiter_looks_at_a_lease_when_it_ends() {
     assert_eq!([end - 90, end - 30, end].map(after_tick), [80, 30, 80]);
 }
 
-/// What an order may do counts from the hand-over to the next grant; the leader's death is none.
+/// A failover request is in effect from the leader's handover until the next grant. The leader's
+/// death is not a handover.
 #[test]
 fn an_order_counts_only_when_its_leader_hands_over() {
     let mut net = Net::new(3);
@@ -84,7 +85,8 @@ fn an_order_counts_only_when_its_leader_hands_over() {
     }
 }
 
-/// Slow members are waited for longer with every round: else none of them would ever lead.
+/// The wait for slow members grows with every round. Otherwise none of them would ever become the
+/// leader.
 #[test]
 fn a_slow_postgresql_leads_in_the_end() {
     let mut net = Net::new(3);
@@ -99,7 +101,8 @@ fn a_slow_postgresql_leads_in_the_end() {
     assert!(heir(&net).is_some(), "no member was waited for");
 }
 
-/// The arbiter dies, and the leader has stopped writing: the next arbiter has heard it, too.
+/// The arbiter dies after the leader has stopped writing. The next arbiter has also received the
+/// leader's last position.
 #[test]
 fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
     let mut net = Net::new(3);
@@ -127,7 +130,8 @@ fn the_lag_is_bounded_by_an_arbiter_that_was_none_when_the_leader_wrote() {
     assert!(rules.iter().any(|rule| rule.contains("maximum_lag_on_failover")), "{rules:?}");
 }
 
-/// The log knows a longer ttl at once, a shorter one only from a holder whose guard is bound to it.
+/// A longer ttl is recorded in the Raft log immediately. A shorter ttl is recorded only after the
+/// holder's guard has applied it.
 #[test]
 fn a_shorter_ttl_is_told_to_the_log_when_the_guard_is_bound() {
     let mut net = Net::new(3);
@@ -154,7 +158,8 @@ fn a_shorter_ttl_is_told_to_the_log_when_the_guard_is_bound() {
     assert_eq!(net.cores[holder].tick_every(), 80, "elections have to fit into it");
 }
 
-/// Both others are frozen, and answers come in their name. The deadline stays where it was.
+/// Both other nodes are frozen, and forged acknowledgments arrive in their names. The deadline must
+/// not move.
 /// Spec: SEC-9.
 #[test]
 fn forged_answers_do_not_prolong_a_lease() {
@@ -178,8 +183,9 @@ fn forged_answers_do_not_prolong_a_lease() {
     }
 }
 
-/// Promise P1: without a majority no node can tell that a pause is over, so the guard keeps no deadline until
-/// others answer, and no lease ends before it has one again.
+/// Promise P1: without a majority, no node can know that a pause is over. The guard therefore has
+/// no deadline until other members respond, and the lease cannot expire before the guard has a
+/// deadline again.
 /// Spec: PA-31, PA-33, PA-51.
 #[test]
 fn a_paused_holder_needs_no_answers_until_its_guard_has_a_deadline_again() {

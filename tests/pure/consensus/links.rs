@@ -26,7 +26,7 @@ impl Net {
         self.cores[self.arbiter()].group().expect("the arbiter has a group").term()
     }
 
-    /// Runs while all nodes report, and checks that the holder's deadline never passes.
+    /// Runs while all nodes send reports, and checks that the holder's deadline never expires.
     fn run_with_lease(&mut self, holder: usize, ms: u64) {
         for step in 0..ms / 10 {
             for i in (0..self.cores.len()).filter(|_| step % 100 == 0) {
@@ -38,7 +38,7 @@ impl Net {
         }
     }
 
-    /// Cuts each link of the current arbiter in turn, in each direction and in both.
+    /// Partitions each link of the current arbiter in turn, in each direction and in both.
     fn survives_each_cut(&mut self, holder: usize) {
         for other in 0..self.cores.len() {
             for directions in [0..1, 1..2, 0..2] {

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: removal, names, and the pause of its creation.
+//! Tests of cluster membership: removal, name conflicts and the backoff between bootstrap attempts.
 use std::collections::BTreeMap;
 
 use surus::pure::cluster::NEVER;
@@ -6,7 +6,7 @@ use surus::pure::cluster::NEVER;
 use super::*;
 
 impl Net {
-    /// From the beginning this one is not there.
+    /// Makes the given node absent from the start.
     pub(super) fn without(mut self, absent: usize) -> Net {
         self.up[absent] = false;
         self.queue.clear();
@@ -17,7 +17,7 @@ impl Net {
         self
     }
 
-    /// It is off for good, and the others notice.
+    /// Stops the node and notifies the other nodes of the disconnect.
     pub(super) fn dies(&mut self, gone: usize) {
         self.up[gone] = false;
         for i in (0..self.cores.len()).filter(|i| *i != gone) {
@@ -37,7 +37,7 @@ impl Net {
 }
 
 /// Spec: CON-1, CON-6.
-/// Four voters on three machines: the next failure would stop everything.
+/// With four voters on three live machines, the next failure would stop the cluster.
 #[test]
 fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
     let mut net = Net::new(4);
@@ -59,7 +59,8 @@ fn a_dead_voter_is_removed_and_the_next_failure_is_borne() {
 }
 
 /// Spec: CON-1, CON-7.
-/// The same without the operator: after two minutes it is no voter, and it is one again when it is back.
+/// The same scenario without an operator: the dead member loses its vote after two minutes and
+/// regains it when it returns.
 #[test]
 fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
     let mut net = Net::new(4);
@@ -86,8 +87,8 @@ fn a_dead_voter_that_only_raises_the_majority_loses_its_vote() {
     assert!(net.deadlines[holder].is_some_and(|at| at > net.now), "two of three keep it writing");
 }
 
-/// `dead_voter_timeout` is the whole cluster's, and 0 leaves the vote where it is. That a vote is
-/// taken is an event.
+/// `dead_voter_timeout` is a cluster-wide setting, and 0 disables the demotion. A demotion is
+/// recorded as an event.
 /// Spec: CON-7.
 #[test]
 fn the_vote_of_a_dead_member_is_taken_when_the_cluster_says() {
@@ -109,8 +110,9 @@ fn the_vote_of_a_dead_member_is_taken_when_the_cluster_says() {
     }
 }
 
-/// Of three two are gone: without the one, the other would be no majority of what is left. The order
-/// cannot even be agreed on, and when one is back it is looked at anew.
+/// Two of three members are down. After removing one, the survivor would not be a majority of the
+/// remaining voters. The request cannot even be committed, and it is evaluated again when one
+/// member returns.
 /// Spec: CON-6, SEC-16.
 #[test]
 fn a_removal_never_costs_the_majority_and_the_removed_stays_out() {
@@ -135,7 +137,8 @@ fn a_removal_never_costs_the_majority_and_the_removed_stays_out() {
 }
 
 impl Net {
-    /// The node at this port tells node `i` that the cluster goes on without it; `member`: whose key it has.
+    /// Makes the node at `port` notify node `i` that the cluster has continued without it. `member`
+    /// is the member whose key the sender has.
     pub(super) fn leave_behind(&mut self, i: usize, port: usize, member: Option<u64>) {
         let (addr, reason) = (format!("127.0.0.1:{port}"), "left behind".into());
         self.queue.push_back((i, Input::LeftBehind { addr, member, reason }));
@@ -143,8 +146,9 @@ impl Net {
     }
 }
 
-/// The operator has let another node go on alone, and these come back: they would be a majority of their own. The guard
-/// of their leader has had no deadline since a pause, and PostgreSQL would write on without a daemon. Promise P1.
+/// The operator has recovered another node as the only voter, and these nodes return and would form
+/// a separate majority. Because of a pause, their leader's guard has no deadline, so PostgreSQL
+/// would keep accepting writes without a daemon. Promise P1.
 /// Spec: CON-14.
 #[test]
 fn a_node_that_a_recovery_left_behind_ends() {
@@ -159,7 +163,7 @@ fn a_node_that_a_recovery_left_behind_ends() {
     assert_eq!(net.deadlines[holder], Some(0), "its guard stops PostgreSQL now");
 }
 
-/// A partner is down, and a node that has the password alone answers at its address.
+/// A partner is down, and a node that has only the password responds at its address.
 /// Spec: SEC-9.
 #[test]
 fn the_password_alone_ends_no_node_with_a_majority() {
@@ -174,7 +178,8 @@ fn the_password_alone_ends_no_node_with_a_majority() {
     assert!(net.halted.is_empty() && net.deadlines[holder].is_some(), "the log has no keys yet");
     let told = |event: &ConsensusEvent| event.to_string().contains("goes on there without");
     assert!(net.events.iter().any(|(i, event)| *i == holder && told(event)));
-    // A restored cluster has no key of before; the two of the old one are not together yet.
+    // A restored cluster has none of the old keys, and the two nodes of the old cluster are not
+    // connected yet.
     net.dies(one);
     net.run(10_000);
     net.leave_behind(holder, 666, None);
@@ -184,8 +189,8 @@ fn the_password_alone_ends_no_node_with_a_majority() {
 }
 
 /// Spec: I-15, CON-6.
-/// Whoever comes second under a name, or one that PostgreSQL takes for it, is told so and
-/// stays out, also while the first is down: until that is removed.
+/// A second node with the same name, or with a name that PostgreSQL treats as the same, is rejected
+/// with a reason. It stays out until the first member is removed, even while that member is down.
 #[test]
 fn the_second_of_a_name_is_refused_on_both_sides_while_the_first_counts() {
     for name in ["n2", "N2", "n.2"] {
@@ -219,7 +224,7 @@ fn the_second_of_a_name_is_refused_on_both_sides_while_the_first_counts() {
 }
 
 /// Spec: I-15.
-/// It waited for ever, and only the members' logs said why.
+/// Otherwise the node would wait forever, and only the members' logs would show the reason.
 #[test]
 fn who_has_the_name_of_a_node_that_runs_elsewhere_ends_with_patronis_sentence() {
     let mut net = Net::named(&["n0", "n1", "n2", "n2"]).without(3);
@@ -233,7 +238,7 @@ fn who_has_the_name_of_a_node_that_runs_elsewhere_ends_with_patronis_sentence() 
     assert!(said.contains("a node named n2 is already running at 127.0.0.1:9002"), "{said}");
 }
 
-/// Three nodes that fail in turns: the pause between attempts is the cluster's, and grows.
+/// Three nodes fail to bootstrap in turn. The backoff between attempts is cluster-wide and grows.
 #[test]
 fn nodes_that_take_turns_do_not_defeat_the_pause() {
     let mut net = Net::new(3);
@@ -249,7 +254,7 @@ fn nodes_that_take_turns_do_not_defeat_the_pause() {
         let (node, reason, at) = (format!("n{holder}"), "initdb failed".into(), String::new());
         let command = Command::InitialiseFailed { epoch, node, reason, at };
         net.queue.push_back((holder, Input::Propose { ticket: 30, command }));
-        // What a node says is heard again and again, as it is in production.
+        // The nodes repeat their reports, as they do in production.
         (0..3).for_each(|i| net.queue.push_back((i, Input::Local(Box::new(facts(i))))));
     }
     assert!((4..=7).contains(&failed.len()), "{} attempts in 100 s", failed.len());

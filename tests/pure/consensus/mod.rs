@@ -1,4 +1,5 @@
-//! Three to five cores in one loop: founding, election, lease, loss of the arbiter.
+//! Runs three to five consensus cores in one loop to test cluster formation, elections, leases and
+//! the loss of the arbiter.
 mod addresses;
 mod arbiter;
 mod founding;
@@ -31,25 +32,25 @@ struct Net {
     now: u64,
     up: Vec<bool>,
     deadlines: Vec<Option<u64>>,
-    /// Every guard takes over what it is told.
+    /// Whether every guard acknowledges the deadlines that it is sent.
     guards_are_bound: bool,
     receipts: Vec<(u64, String)>,
     names: Vec<String>,
     events: Vec<(usize, ConsensusEvent)>,
     halted: Vec<(usize, String)>,
     next_tick: Vec<u64>,
-    /// How long each takes to look at its PostgreSQL, in ms.
+    /// Time that each node takes to poll its PostgreSQL, in ms.
     looks_ms: Vec<u64>,
-    /// Says something unasked soon after it answered one.
+    /// A node that sends an unsolicited report shortly after answering a request for fresh facts.
     talkative: Option<usize>,
     later: Vec<(u64, usize, Input)>,
-    /// Only what Raft says itself is lost.
+    /// Whether Raft messages are dropped. Other peer messages are still delivered.
     raft_is_cut: bool,
-    /// Messages from the first node to the second are lost.
+    /// One-way partitions: messages from the first node to the second are dropped.
     cut: Vec<(usize, usize)>,
-    /// The nodes to which a message about links was sent.
+    /// The nodes that were sent a link message.
     link_receivers: BTreeSet<usize>,
-    /// Each node's last report about itself, and the time at which it is repeated.
+    /// Each node's last report about itself, with the time at which it is next repeated.
     reports: Vec<Option<(u64, Facts)>>,
 }
 
@@ -179,8 +180,8 @@ impl Net {
         }
     }
 
-    /// A daemon repeats its report periodically, because reports expire. The repetition goes
-    /// first, so that it does not replace a newer report that a test has queued.
+    /// Repeats the reports periodically, as a daemon does, because reports expire. The repetition
+    /// is queued first, so that it does not replace a newer report that a test has queued.
     fn repeat_reports(&mut self) {
         for (i, report) in self.reports.iter().enumerate() {
             if let Some((_, facts)) = report.as_ref().filter(|(due, _)| *due <= self.now) {
@@ -202,7 +203,8 @@ impl Net {
                 Output::SendRaft { addr, message } => {
                     self.queue.push_back((Net::index(&addr), Input::Raft { from: id, message }));
                 }
-                Output::SendPeer { addr, .. } if Net::index(&addr) == i => {} // none dials itself
+                // a node never dials itself
+                Output::SendPeer { addr, .. } if Net::index(&addr) == i => {}
                 Output::SendPeer { addr, message } => {
                     self.queue.push_back((Net::index(&addr), Input::Peer { from: id, message }));
                 }
@@ -251,7 +253,7 @@ impl Net {
         Facts { round, serial: self.now, state, sql: Some(sql), ..facts(i) }
     }
 
-    /// Creates the cluster; the node that holds its lease.
+    /// Bootstraps the cluster and returns the index of the lease holder.
     fn create_cluster(&mut self) -> usize {
         self.run(4000);
         let holder = self.holder().expect("somebody was granted the lease");
@@ -266,7 +268,7 @@ impl Net {
         holder
     }
 
-    /// The holder is ordered to hand over to this member, and does.
+    /// Requests a switchover to `candidate` and makes the holder release the lease.
     fn hand_over(&mut self, holder: usize, candidate: usize) {
         let request = FailoverRequest {
             leader: Some(format!("n{holder}")),
@@ -285,7 +287,7 @@ impl Net {
         }
     }
 
-    /// Node `i` loses its connections to all others.
+    /// Disconnects node `i` from all other nodes.
     fn disconnect(&mut self, i: usize) {
         for j in (0..self.cores.len()).filter(|j| *j != i) {
             for (at, gone) in [(i, j), (j, i)] {
@@ -326,8 +328,8 @@ fn who_comes_after_the_founding_receives_the_whole_state_before_it_votes() {
     assert_eq!(net.cores[0].group().map(|g| g.voters().len()), Some(4));
 }
 
-/// Whoever has answered the arbiter's question may say more before the last answer is in: what it
-/// says then is newer still, and must not count as no answer.
+/// A node that has answered the arbiter's request may send another report before the last response
+/// arrives. That report is even newer and must not be treated as a missing response.
 #[test]
 fn a_word_more_after_the_answer_does_not_lose_the_leadership() {
     let mut net = Net::new(3);
@@ -339,7 +341,7 @@ fn a_word_more_after_the_answer_does_not_lose_the_leadership() {
     assert_eq!(net.holder(), Some(candidate));
 }
 
-/// The member that an order names has restarted just now: its connection comes a moment later.
+/// The requested candidate has just restarted and reconnects a moment later.
 #[test]
 fn the_named_member_is_waited_for_while_it_reconnects() {
     for (away_ms, leads) in [(700, true), (4000, false)] {
@@ -359,11 +361,11 @@ fn the_named_member_is_waited_for_while_it_reconnects() {
     }
 }
 
-/// Two founders with the same vote would found two clusters.
+/// If a node voted for two founders, they could form two clusters.
 #[test]
 fn one_founder_gets_the_vote() {
     let mut net = Net::new(3);
-    (net.up[0], net.up[1]) = (false, false); // their greetings are on the way, and nothing more
+    (net.up[0], net.up[1]) = (false, false); // only their handshakes are in flight
     net.run(10);
     let votes = [100, 101].map(|founder| {
         let message = PeerMessage::FoundingVoteRequest { founder, at: None };
@@ -377,8 +379,8 @@ fn one_founder_gets_the_vote() {
     assert_eq!(votes, [1, 0]);
 }
 
-/// The next arbiter may have joined after the leader's death: it learns from the others how far that
-/// was.
+/// The next arbiter may have joined after the leader died, so it must learn the leader's last WAL
+/// position from the other members.
 #[test]
 fn every_member_tells_how_far_the_leader_is() {
     let mut net = Net::new(3);
@@ -395,7 +397,7 @@ fn every_member_tells_how_far_the_leader_is() {
     assert_eq!((told.on, told.at), (1, Lsn(500)));
 }
 
-/// This node asks that one to set a key of the configuration to 30.
+/// Returns a proposal from node `from` to node `to` that sets a configuration key to 30.
 fn proposal(from: u64, to: u64, key: &str) -> Input {
     let command = Command::PatchConfig { patch: serde_json::json!({ key: 30 }) };
     let proposal = Proposal { origin: from, ticket: 0, command };
@@ -407,7 +409,7 @@ fn proposal(from: u64, to: u64, key: &str) -> Input {
     Input::Raft { from, message: Box::new(message) }
 }
 
-/// What somebody proposes who is no member is not looked at.
+/// Proposals from non-members are ignored.
 /// Spec: SEC-5.
 #[test]
 fn a_strangers_entry_is_not_applied() {
@@ -422,7 +424,8 @@ fn a_strangers_entry_is_not_applied() {
     assert_eq!((&config["loop_wait"], &config["retry_timeout"]), (&1.into(), &30.into()));
 }
 
-/// Who was away hears from those it knows whom else it may believe; a stranger's word counts for nothing.
+/// A node that was away learns about other members from the members that it knows. Messages from
+/// unknown nodes are ignored.
 #[test]
 fn members_name_members() {
     let mut net = Net::new(3);

@@ -1,4 +1,5 @@
-//! A node that no majority answers: after a start, in failsafe mode, and for good.
+//! Tests of a node that cannot reach a majority: after a restart, in failsafe mode, and
+//! permanently.
 use surus::pure::cluster::facts::sql::Slot;
 use surus::pure::cluster::state::Sync;
 use surus::pure::consensus::raft::log::MemoryLog;
@@ -6,7 +7,8 @@ use surus::pure::consensus::recovery::quorum_loss::{last_state, recover};
 
 use super::*;
 
-/// Every member promises to lead nowhere meanwhile; without one of them the lease runs out.
+/// Every member promises not to become the leader in the meantime. If one promise is missing, the
+/// lease expires.
 #[test]
 fn a_leader_without_an_arbiter_goes_on_while_all_others_promise() {
     let mut net = Net::new(3);
@@ -43,7 +45,8 @@ fn a_leader_without_an_arbiter_goes_on_while_all_others_promise() {
     assert!(net.deadlines[holder].is_none_or(|at| at < net.now), "{:?}", net.deadlines);
 }
 
-/// A replica's slots follow the leader's by its facts, and those of a cascade on the leader follow the members'.
+/// A replica advances its slots from the leader's facts, and the leader advances the slots of
+/// cascading replicas from the members' facts.
 /// Spec: FS-6.
 #[test]
 fn positions_of_slots_are_told_while_no_arbiter_answers() {
@@ -62,7 +65,7 @@ fn positions_of_slots_are_told_while_no_arbiter_answers() {
     }
 }
 
-/// It leads nowhere meanwhile, also where the cluster needs it.
+/// While the promise lasts, the member cannot become the leader even if the cluster needs it.
 #[test]
 fn a_member_promises_for_no_longer_than_a_lease_counts() {
     let mut net = Net::new(3);
@@ -75,7 +78,8 @@ fn a_member_promises_for_no_longer_than_a_lease_counts() {
     assert_eq!(promise.map(|promise| promise.ttl_ms), Some(2000));
 }
 
-/// Another member may lead before a daemon that comes back knows of the entry. Promise P1.
+/// Another member may become the leader before a restarted daemon learns of the release entry.
+/// Promise P1.
 #[test]
 fn a_lease_is_given_back_once_that_is_written_down() {
     let mut net = Net::new(3);
@@ -92,7 +96,8 @@ fn a_lease_is_given_back_once_that_is_written_down() {
     assert!(outputs.is_ok() && written == Some(epoch));
 }
 
-/// A pause that was agreed on while it was away may count: for a ttl it does nothing on what it knew.
+/// A pause may have been committed while the node was down, so for one ttl it does not act on its
+/// stored state.
 #[test]
 fn a_node_that_was_started_again_waits_for_a_majority_for_a_ttl() {
     let mut net = Net::new(3);
@@ -110,7 +115,7 @@ fn a_node_that_was_started_again_waits_for_a_majority_for_a_ttl() {
     assert!(!is_returning(&net, 1100), "it knows all that was agreed on");
 }
 
-/// The same node after a restart, with a log that was changed meanwhile.
+/// Returns the same node after a restart, with its Raft log modified by the given function.
 fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> Consensus {
     let mut log = core.group().expect("it is in").log().clone();
     bend(&mut log);
@@ -127,7 +132,8 @@ fn started_again(core: &Consensus, bend: impl Fn(&mut MemoryLog), now: u64) -> C
     })
 }
 
-/// A node that joined and was not sent its first snapshot yet has none.
+/// An empty snapshot is accepted, because a node that has joined but not yet received its first
+/// snapshot has none.
 #[test]
 fn a_node_with_a_snapshot_of_a_later_version_ends() {
     let mut net = Net::new(3);
@@ -142,7 +148,7 @@ fn a_node_with_a_snapshot_of_a_later_version_ends() {
     assert!(ends(b"{\"later\": 1}") && !ends(b""));
 }
 
-/// Who was waited for has everything that was acknowledged; who was not may lack some of it.
+/// A synchronous standby has every acknowledged commit. Any other replica may be missing some.
 #[test]
 fn a_node_that_goes_on_alone_says_whether_it_may_lack_something() {
     let mut net = Net::new(3);
@@ -174,14 +180,14 @@ fn a_node_that_goes_on_alone_says_whether_it_may_lack_something() {
     }
 }
 
-/// The other members may have elected one of their own, which grants the next lease. Promise P1.
+/// The other members may have elected a new arbiter, which grants the next lease. Promise P1.
 #[test]
 fn an_arbiter_without_a_majority_confirms_no_renewal() {
     let mut net = Net::new(5);
     let holder = net.create_cluster();
     let arbiter = net.arbiter();
     net.renewed(holder);
-    net.run(300); // the next one is due in a moment
+    net.run(300); // the next renewal is due shortly
     let last = net.deadlines[holder];
     (0..5).filter(|i| *i != holder && *i != arbiter).for_each(|i| net.up[i] = false);
     net.run(300);

@@ -1,4 +1,4 @@
-//! A node that a token lets in: the entry that admits it spends the token.
+//! Tests of joining with a token. The Raft log entry that admits a node also consumes the token.
 use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
 
@@ -9,7 +9,7 @@ fn key(number: u8) -> NodeKey {
 }
 
 impl Net {
-    /// A cluster whose members read all that this version writes.
+    /// Creates a cluster whose members can read everything that the current version writes.
     pub(super) fn of_this_version(nodes: usize) -> Net {
         let mut net = Net::new(nodes);
         net.create_cluster();
@@ -17,7 +17,7 @@ impl Net {
         net
     }
 
-    /// Upgrades the first so many nodes, which are the members.
+    /// Upgrades the first `nodes` nodes, which are the members.
     fn upgrade(&mut self, nodes: usize) {
         for i in 0..nodes {
             let known = self.cores[i].cluster().members[&(100 + i as u64)].clone();
@@ -25,7 +25,7 @@ impl Net {
             let key = Some(key(100 + i as u8));
             self.cores[i].set_member(Member { version, key, ..known });
         }
-        // Until an upgrade can no longer be taken back.
+        // Run until the upgrade can no longer be rolled back.
         self.run(620_000);
     }
 
@@ -35,7 +35,7 @@ impl Net {
         assert_eq!(self.receipts.last(), Some(&(40, "Ok(Done)".into())));
     }
 
-    /// Issues a token that lets a single node in.
+    /// Issues a single-use token.
     fn issue_token(&mut self, role: TokenRole) {
         let token = IssuedToken { key: key(7), role, until_s: 1000, uses: 1, revoked: false };
         self.decide(Command::IssueToken { token });
@@ -46,7 +46,7 @@ impl Net {
         self.decide(Command::PatchConfig { patch });
     }
 
-    /// Connects node `i` to all others, which know each other by their keys.
+    /// Connects node `i` to all other nodes, which authenticate each other by key.
     fn connect(&mut self, i: usize) {
         for other in (0..self.cores.len()).filter(|other| *other != i && self.up[*other]) {
             let greetings = [(other, self.greeting(i)), (i, self.greeting(other))];
@@ -55,19 +55,20 @@ impl Net {
     }
 }
 
-/// A cluster of three whose members read tokens, with one that lets a single node in.
+/// Creates a three-node cluster that supports tokens and has issued one single-use token.
 fn with_token(role: TokenRole) -> Net {
     let mut net = Net::of_this_version(3);
     net.issue_token(role);
     net
 }
 
-/// The node of this id, which proved the token or the password, asks each member to be let in.
+/// Sends a join request to each member from node `id`, which has authenticated with the token or
+/// the password.
 fn asks(net: &mut Net, id: u64, token: Option<u8>) {
     asks_as(net, id, Member { name: format!("n{id}"), ..Member::default() }, token);
 }
 
-/// The same, with this description of itself.
+/// Sends the join requests with the given member description.
 fn asks_as(net: &mut Net, id: u64, member: Member, token: Option<u8>) {
     let (raft_addr, version) = (String::from("127.0.0.1:9000"), "0.2.0".into());
     let member = Member { raft_addr, version, ..member };
@@ -101,8 +102,8 @@ fn the_entry_that_lets_a_node_in_spends_its_token() {
     assert!(is_told(&net), "the log says why");
 }
 
-/// An entry that is too long for a message would block the log: nothing behind it would reach the
-/// other members, no change of the leader either.
+/// An entry that is too large for a message would block the Raft log. No later entry, including a
+/// leader change, would reach the other members.
 /// Spec: SEC-12.
 #[test]
 fn a_token_blocks_no_log() {
@@ -130,7 +131,8 @@ fn a_token_ends_by_the_arbiters_clock_and_by_order() {
     asks(&mut net, 900, Some(7));
     assert!(!is_member(&net, 900), "it has expired");
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:39.000000+00:00".into()));
-    // The order is in the arbiter's log, and not applied yet, when the node asks.
+    // When the node asks to join, the revocation is in the arbiter's log but has not been applied
+    // yet.
     let arbiter = net.arbiter();
     let command = Command::RevokeToken { key: key(7) };
     net.queue.push_back((arbiter, Input::Propose { ticket: 41, command }));
@@ -138,8 +140,9 @@ fn a_token_ends_by_the_arbiters_clock_and_by_order() {
     assert!(!is_member(&net, 900), "it was revoked");
 }
 
-/// A member that was away may know none of today's, so a node at an address of the configuration is listened to. Where
-/// a new member needs a token, the password and the address of a node that is down are not enough for that.
+/// A member that was away may know none of the current members, so it trusts a node at a configured
+/// address. If joining requires a token, the password and the address of a node that is down are
+/// not sufficient.
 /// Spec: SEC-9, SEC-12.
 #[test]
 fn an_address_makes_no_member_where_a_token_is_required() {
@@ -160,7 +163,8 @@ fn an_address_makes_no_member_where_a_token_is_required() {
     }
 }
 
-/// The present arbiter joined while the member was away: another member names it.
+/// The current arbiter joined while the member was away. The member learns about it from another
+/// member.
 /// Spec: SEC-9, SEC-12.
 #[test]
 fn a_member_that_was_away_finds_new_ones_without_a_token() {
@@ -195,7 +199,7 @@ fn a_member_that_was_away_finds_new_ones_without_a_token() {
     assert_eq!(net.cores[away].group().map(|group| group.leader()), Some(103));
 }
 
-/// A node that has the password alone can ask, and nothing more.
+/// A node that has only the password can send a join request and nothing else.
 /// Spec: SEC-12, SEC-13.
 #[test]
 fn where_a_token_is_required_no_node_joins_without_one() {

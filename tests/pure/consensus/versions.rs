@@ -1,7 +1,7 @@
-//! What a later version has written stops a member.
+//! Tests that data written by a later version halts a member.
 use super::*;
 
-/// The arbiter, of another version, has this entry agreed on, and tells the follower `to`.
+/// Simulates an arbiter of another version that commits this entry and sends it to follower `to`.
 fn append_foreign(net: &mut Net, to: usize, data: &serde_json::Value) {
     let group = net.cores[to].group().expect("it is in");
     let (from, term, (last, last_term)) = (group.leader(), group.term(), group.log().last());
@@ -17,7 +17,7 @@ fn append_foreign(net: &mut Net, to: usize, data: &serde_json::Value) {
 }
 
 /// Spec: CON-3, CON-23.
-/// A command of a later version, and a known one that says more than is known.
+/// Covers an unknown command, and a known command with an unknown field.
 #[test]
 fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
     let later =
@@ -39,7 +39,7 @@ fn an_entry_of_a_later_version_stops_a_member_and_is_never_skipped() {
     }
 }
 
-/// A snapshot with parts that are not known is not taken in without them.
+/// A snapshot with unknown fields must not be installed with those fields dropped.
 #[test]
 fn a_snapshot_of_a_later_version_stops_a_member() {
     let mut net = Net::new(3);

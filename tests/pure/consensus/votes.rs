@@ -1,4 +1,5 @@
-//! Votes by order and by a limit of the whole cluster, and the arbiter's place by order.
+//! Tests of changing voters by command and by the cluster-wide limit, and of moving the arbiter by
+//! command.
 use super::*;
 
 impl Net {
@@ -15,7 +16,8 @@ impl Net {
     }
 }
 
-/// The arbiter hands over before it loses its own vote, and the holder leads on without one.
+/// The arbiter transfers its role before it loses its vote. The holder remains the leader without a
+/// vote.
 /// Spec: CON-11.
 #[test]
 fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
@@ -34,7 +36,7 @@ fn a_vote_is_taken_by_order_and_stays_away_until_the_next() {
     }
 }
 
-/// A vote that the others cannot do without is kept, whatever was ordered.
+/// A vote that is needed for the majority is kept regardless of the request.
 /// Spec: CON-11.
 #[test]
 fn a_vote_that_makes_the_majority_is_not_taken() {
@@ -64,7 +66,8 @@ fn the_number_of_voters_follows_the_clusters_configuration() {
     assert_eq!(voters(&net), 5);
 }
 
-/// Its host is in other hands, and its daemon cannot be stopped. The arbiter hands over before it goes.
+/// The operator does not control the member's host and cannot stop its daemon. An arbiter transfers
+/// its role before it is removed.
 /// Spec: CON-6, SEC-16.
 #[test]
 fn a_member_that_answers_is_removed_where_the_operator_insists() {
@@ -87,7 +90,7 @@ fn a_member_that_answers_is_removed_where_the_operator_insists() {
     }
 }
 
-/// The order waited without an end, and so did every other removal behind it.
+/// Otherwise the request would wait forever and block every later removal.
 /// Spec: CON-6.
 #[test]
 fn an_arbiter_that_cannot_be_spared_stays_and_says_why() {
@@ -115,7 +118,7 @@ fn the_arbiter_moves_by_order_and_stays_there() {
     assert_eq!((net.arbiter(), net.holder()), (to, holder));
 }
 
-/// The election took a part of the time that is left of the lease.
+/// The election has used part of the remaining lease time.
 #[test]
 fn another_arbiter_gets_a_renewal_at_once() {
     let mut net = Net::new(3);

@@ -1,4 +1,4 @@
-//! A failover while a copy is in progress.
+//! Tests of a failover during a base backup.
 use super::*;
 
 #[test]
