@@ -1,4 +1,5 @@
-//! Invariants of the simulator that no story breaks: each tells what a fault of the code would do.
+//! Tests of simulator invariants that no scenario violates. Each test forces the state that a bug
+//! would produce and checks that it is detected.
 use surus::pure::operation::{Operation, StopMode};
 use surus::pure::postgres::wal::lsn::Lsn;
 use surus::sim::check::safety::{leader_completeness, switchover};
@@ -8,13 +9,14 @@ use surus::sim::plan::config_changes::{Mode, Settings};
 
 use super::scenarios::{run_until, step, story};
 
-/// All but this node lose the WAL behind so many records.
+/// Truncates the WAL of all other nodes to `records` records.
 fn cut_others(world: &mut World, at: usize, records: usize) {
     let others = world.hosts.iter_mut().filter(|host| host.at != at);
     others.filter_map(|host| host.postgres.cluster_mut()).for_each(|copy| copy.wal.cut(records));
 }
 
-/// I-QC-2: the log has it as synchronous, so it would lead if the leader died now.
+/// I-QC-2: the Raft log lists the standby as synchronous, so it would be promoted if the leader
+/// died now.
 #[test]
 fn a_synchronous_standby_that_lacks_a_commit_is_told() {
     let synchronous_mode = Some(Mode::Is(true));
@@ -27,7 +29,7 @@ fn a_synchronous_standby_that_lacks_a_commit_is_told() {
     assert!(leader_completeness::acknowledged(&world, leader).is_some(), "{}", world.standing());
 }
 
-/// The node whose switchover is in this state.
+/// Returns the node whose switchover flow is in the given state.
 fn hands_over(world: &World, state: &str) -> Option<usize> {
     world.hosts.iter().position(|host| {
         let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows);
@@ -36,7 +38,7 @@ fn hands_over(world: &World, state: &str) -> Option<usize> {
     })
 }
 
-/// A switchover that has just come into this state, and its node.
+/// Runs a switchover until it enters the given state, and returns the simulation and the node.
 fn switchover(state: &str) -> (World, usize) {
     let mut world = story(Fault::Switchover);
     while world.now() < 30_000 {
@@ -48,7 +50,7 @@ fn switchover(state: &str) -> (World, usize) {
     panic!("no switchover is {state}: {}", world.standing());
 }
 
-/// I-SW-3: it has stopped, and no member is known to have the rest.
+/// I-SW-3: the leader has stopped, and no member is known to have the remaining WAL.
 #[test]
 fn a_leader_that_lets_writers_wait_is_told() {
     let (world, at) = switchover("awaiting");
@@ -57,7 +59,7 @@ fn a_leader_that_lets_writers_wait_is_told() {
     assert_eq!([50, 100].map(is_told), [false, true]);
 }
 
-/// I-SW-3: writers would wait for all that the candidate lacks.
+/// I-SW-3: writers would have to wait for all the WAL that the candidate is missing.
 #[test]
 fn a_leader_that_stops_for_a_member_that_is_behind_is_told() {
     let (mut world, at) = switchover("stopping");

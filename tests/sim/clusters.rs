@@ -1,19 +1,19 @@
-//! Whole clusters under the simulator: fixed seeds, then `SURUS_SEEDS=a..b` for more.
+//! Runs complete clusters in the simulator with fixed seeds. Set `SURUS_SEEDS=a..b` to run more.
 //!
-//! `SURUS_VERBOSE=1` prints every line of a run. A failing seed says which promise it broke, shows
-//! the last events, and names the command that repeats it.
+//! `SURUS_VERBOSE=1` prints every log line of a run. A failing seed reports the violated promise,
+//! the last events and the command that reproduces it.
 use surus::sim::cli::stories;
 use surus::sim::plan::{Plan, Wanted};
 use surus::sim::runner::run::{Failure, Summary, run};
 use surus::sim::runner::seeds;
 
-/// Seeds of one run of the tests (every fifth twice); more with `SURUS_SEEDS`.
+/// The default seeds. Every fifth seed runs twice. Use `SURUS_SEEDS` for more.
 const SEEDS: std::ops::Range<u64> = 0..60;
 
-/// Of the short stories.
+/// Seeds for the short scenarios with clustered faults.
 const CLUSTERED: std::ops::Range<u64> = 0..100;
 
-/// Of variations of the scenarios.
+/// Seeds for variations of the scenarios.
 const VARIED: std::ops::Range<u64> = 0..60;
 
 type Failures = Vec<Box<Failure>>;
@@ -29,12 +29,13 @@ fn seeds() -> std::ops::Range<u64> {
     number(from)..number(to)
 }
 
-/// What two runs of one seed must have in common.
+/// Returns the values that must be identical in two runs of the same seed.
 fn print(outcome: &seeds::Outcome) -> Result<(u64, u64), String> {
     outcome.as_ref().map(|s| (s.fingerprint, s.events)).map_err(|f| f.to_string())
 }
 
-/// Every seed on as many threads as there are cores; the failures, the lowest seed first.
+/// Runs every seed, with one thread per core. Returns the successful runs and the failures, sorted
+/// by seed.
 fn run_all(
     seeds: std::ops::Range<u64>,
     plan: &(dyn Fn(u64) -> Plan + Sync),
@@ -70,7 +71,7 @@ fn a_quiet_cluster_is_founded_and_streams() {
     assert!(summary.recovered_in_ms < 100, "all was well when nothing had happened");
 }
 
-/// And a seed gives the same run twice: every event and every line of its log.
+/// Also checks that a seed is deterministic, down to every event and log line.
 #[test]
 fn seeds_break_no_promise() {
     let began = std::time::Instant::now();
@@ -92,7 +93,7 @@ fn seeds_break_no_promise() {
     }
 }
 
-/// A few faults within seconds: `surus sim --clustered`.
+/// Injects several faults within seconds, like `surus sim --clustered`.
 #[test]
 fn clustered_stories_break_no_promise() {
     let wanted = Wanted { clustered: true, ..Wanted::default() };
@@ -101,7 +102,8 @@ fn clustered_stories_break_no_promise() {
     assert_eq!(well.len() as u64, CLUSTERED.end);
 }
 
-/// The scenarios with other random numbers, their faults earlier or later: `surus sim --vary`.
+/// Runs the scenarios with different random numbers and shifted fault times, like `surus sim
+/// --vary`.
 #[test]
 fn stories_told_otherwise_break_no_promise() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario");

@@ -1,5 +1,5 @@
-//! The fuzzers' targets on the stable toolchain: every input of the corpus (what once broke something
-//! stays there), random bytes, and the corpus's inputs changed in a few places.
+//! Runs the fuzz targets on the stable toolchain with every corpus input, random bytes, and mutated
+//! corpus inputs. Inputs that once caused a failure stay in the corpus.
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 type Target = fn(&[u8]);
-/// Inputs by name.
+/// Corpus inputs with their file names.
 type Corpus = Vec<(String, Vec<u8>)>;
 
 fn targets() -> Vec<(&'static str, Target)> {
@@ -22,7 +22,7 @@ fn home() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
 }
 
-/// The inputs in the tree, by name.
+/// Returns the checked-in corpus of a target, sorted by file name.
 fn corpus(target: &str) -> Corpus {
     let entries = fs::read_dir(home().join("corpus").join(target)).into_iter().flatten().flatten();
     let mut all: Corpus = entries
@@ -34,7 +34,7 @@ fn corpus(target: &str) -> Corpus {
     all
 }
 
-/// One place of an input that becomes something else.
+/// One mutation of an input.
 #[derive(Clone, Debug)]
 enum Change {
     Set(Index, u8),
@@ -96,7 +96,7 @@ fn what_is_in_the_corpus_breaks_nothing() {
     }
 }
 
-/// A target that no program calls is never fuzzed, and one that no test calls is forgotten.
+/// A target without a fuzzer binary is never fuzzed, and a target that no test calls is forgotten.
 #[test]
 fn every_target_has_its_program() {
     let manifest = fs::read_to_string(home().join("Cargo.toml")).expect("fuzz/Cargo.toml");

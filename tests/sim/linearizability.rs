@@ -1,11 +1,11 @@
-//! The replicated state is linearizable: whatever several clients ask of several nodes under
-//! faults, there is one order of all that explains every answer, and nothing in it happened before it was
-//! asked for or after it was answered.
+//! Checks that the replicated state is linearizable. For any requests from several clients to
+//! several nodes under faults, there must be one total order that explains every response and in
+//! which each operation takes effect between its request and its response.
 //!
-//! The register is the dynamic configuration: replaced outright, replaced only if it has the version
-//! that was seen (as `edit-config` does), and read through the log. The search for an order is that
-//! of Wing and Gong, with the memory of Lowe: an order of the same operations that ended in the same
-//! value is looked at once.
+//! The register is the dynamic configuration. It is replaced unconditionally, replaced only if its
+//! version matches (as `edit-config` does), or read through the Raft log. The search uses the
+//! algorithm of Wing and Gong with Lowe's memoization: each combination of completed operations and
+//! resulting value is examined only once.
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
@@ -20,12 +20,12 @@ use surus::sim::plan::Plan;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Act {
-    /// It was `from`, and is `to` from now on.
+    /// The value was `from` and is now `to`.
     Swapped {
         from: u64,
         to: u64,
     },
-    /// It was not `from`.
+    /// The value was not `from`.
     NotSwapped {
         from: u64,
     },
@@ -37,7 +37,8 @@ enum Act {
     },
 }
 
-/// What was asked at `sent` and answered at `answered`; if never, it may have happened or not.
+/// An operation with the times of its request and response. An operation without a response may or
+/// may not have taken effect.
 #[derive(Clone, Copy, Debug)]
 struct Operation {
     node: usize,
@@ -47,7 +48,8 @@ struct Operation {
 }
 
 impl Operation {
-    /// The value afterwards, if it can happen now.
+    /// Returns the value after this operation, or `None` if the operation is inconsistent with
+    /// `value`.
     fn after(&self, value: u64) -> Option<u64> {
         match self.act {
             Act::Swapped { from, to } => (value == from).then_some(to),
@@ -58,7 +60,7 @@ impl Operation {
     }
 }
 
-/// Is there an order that explains everything? At most 128 operations.
+/// Returns true if some order explains all responses. Supports at most 128 operations.
 fn is_linearizable(operations: &[Operation]) -> bool {
     assert!(operations.len() <= 128, "{} operations", operations.len());
     search(operations, 0, 0, &mut BTreeSet::new())
@@ -67,7 +69,7 @@ fn is_linearizable(operations: &[Operation]) -> bool {
 fn search(all: &[Operation], done: u128, value: u64, seen: &mut BTreeSet<(u128, u64)>) -> bool {
     let waiting = || all.iter().enumerate().filter(|(k, _)| done & (1 << k) == 0);
     let Some(bound) = waiting().filter_map(|(_, operation)| operation.answered).min() else {
-        return true; // what is left was never answered, and need not have happened
+        return true; // the rest got no response and need not have happened
     };
     if !seen.insert((done, value)) {
         return false;
@@ -79,14 +81,15 @@ fn search(all: &[Operation], done: u128, value: u64, seen: &mut BTreeSet<(u128, 
 
 const OPERATIONS: usize = 70;
 const CLIENTS: usize = 4;
-/// After so long without an answer a client goes on to something else.
+/// Time after which a client stops waiting for a response and starts another operation.
 const PATIENCE_MS: u64 = 4000;
 
 /// How reads are served.
 #[derive(Clone, Copy, PartialEq)]
 enum Reads {
     ThroughTheLog,
-    /// The fault that must be seen: by whatever the node has applied, without asking anybody.
+    /// A mutation that must be detected: reads return the node's locally applied state without
+    /// consulting other nodes.
     FromWhatIsHere,
 }
 
@@ -104,11 +107,12 @@ struct Run {
     history: Vec<Operation>,
 }
 
-/// Clients against a cluster under this seed's faults; what they remember.
+/// Runs clients against a cluster with this seed's faults and returns their recorded history.
 fn history(seed: u64, reads: Reads) -> Vec<Operation> {
     let mut plan = Plan::drawn(seed);
-    plan.link_profile.doubled = 0; // a connection delivers once
-    // A client's swap goes by the configuration's version, which an operator's change raises, too.
+    plan.link_profile.doubled = 0; // a connection never duplicates messages
+    // Compare-and-swap uses the configuration version, which an operator's change would also
+    // increment.
     let changes =
         |fault: &Fault| matches!(fault, Fault::Patch(_) | Fault::Pause { .. } | Fault::Resume);
     plan.faults.retain(|(_, fault)| !changes(fault));
@@ -143,7 +147,7 @@ impl Run {
         }
     }
 
-    /// Value and version, as this node has applied them.
+    /// Returns the value and version that this node has applied.
     fn here(&self, node: usize) -> Option<(u64, u64)> {
         let cluster = self.world.hosts[node].daemon.as_ref()?.core.cluster();
         let value = cluster.config.as_ref()?["register"].as_u64().unwrap_or(0);
@@ -224,7 +228,7 @@ fn the_replicated_state_is_linearizable_under_faults() {
     assert!(operations > 1000 && unanswered > 20, "{operations} {unanswered}");
 }
 
-/// A check that nobody has seen fail is no check.
+/// Verifies that the checker can fail.
 #[test]
 fn reads_that_ask_nobody_are_noticed() {
     let caught =
@@ -241,7 +245,7 @@ fn the_search_finds_an_order_only_where_there_is_one() {
     let swap = |from, to| Act::Swapped { from, to };
     let read = |value| Act::Read { value };
     assert!(is_linearizable(&[done(0, swap(0, 1)), done(20, read(1)), done(40, swap(1, 2))]));
-    // At the same time, either may be first.
+    // Concurrent operations may be ordered either way.
     assert!(is_linearizable(&[done(0, swap(0, 1)), done(5, read(0))]));
     assert!(!is_linearizable(&[done(0, swap(0, 1)), done(20, read(0))]), "a stale read");
     assert!(!is_linearizable(&[done(0, swap(0, 1)), done(20, swap(0, 2))]), "a lost update");

@@ -1,5 +1,5 @@
-//! Simulated clusters: seeds, scenarios, every state under every decision, linearizability, and the
-//! fuzzers' targets.
+//! Simulator tests: random seeds, scenarios, exhaustive state coverage, linearizability and the
+//! fuzz targets.
 mod checks;
 mod clusters;
 #[path = "../common/contract.rs"]

@@ -1,4 +1,4 @@
-//! The simulated operations under the contract that the real ones keep, too (`tests/postgres/operations.rs`).
+//! Checks the simulated operations against the same contract as the real operations.
 use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
 use surus::sim::engine::world::World;
@@ -10,7 +10,8 @@ use crate::contract::{Site, holds};
 struct Simulated(World);
 
 impl Simulated {
-    /// Runs until the one node holds the lease, and ends its flows: from then on nothing else works there.
+    /// Runs until the only node holds the lease, and then removes its flows so that no other
+    /// operation runs on it.
     fn new(seed: u64) -> Simulated {
         let mut world = World::new(Plan { heal_at: 1 << 40, ..Plan::quiet(seed, 1) });
         while world.holder().is_none() {

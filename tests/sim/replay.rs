@@ -1,4 +1,5 @@
-//! Recorded transitions, walked again: today's code decides as it did, and says where it does not.
+//! Tests replay of recorded transitions: the current code makes the same decisions, and differences
+//! are reported.
 use serde_json::{Value, json};
 use surus::pure::replay::Outcome;
 use surus::pure::replay::history::History;
@@ -112,7 +113,8 @@ fn the_first_difference_of_two_recordings_is_found() {
     assert_eq!(one.parts_from(&read(&other)), Some(5));
 }
 
-/// A dump of a running node and one of a stopped node's journal say the same in other shapes.
+/// The dump of a running node and the dump of a stopped node's journal contain the same data in
+/// different formats.
 #[test]
 fn dumps_are_read_as_histories() {
     let file = recorded(3);

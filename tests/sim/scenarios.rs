@@ -1,4 +1,4 @@
-//! Single stories, told to the simulator: what happens, and what must come of it.
+//! Individual simulator scenarios, each with injected faults and an expected outcome.
 use surus::pure::cluster::state::command::Command;
 use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus::pure::operation::{Operation, StopMode};
@@ -10,7 +10,7 @@ use surus::sim::plan::Plan;
 use surus::sim::plan::config_changes::{Mode, Settings};
 use surus::sim::plan::scenario::Scenario;
 
-/// A quiet cluster of three, in which this happens at ten seconds.
+/// Returns a three-node cluster in which the only fault is injected after ten seconds.
 pub fn story(fault: Fault) -> World {
     let mut plan = Plan::quiet(7, 3);
     plan.faults = vec![(10_000, fault)];
@@ -18,7 +18,7 @@ pub fn story(fault: Fault) -> World {
     World::new(plan)
 }
 
-/// The next event, which breaks no promise.
+/// Processes the next event and panics if a promise is violated.
 pub fn step(world: &mut World) {
     world.step().unwrap_or_else(|broken| panic!("{broken}\n{}", world.standing()));
 }
@@ -83,7 +83,7 @@ fn a_node_that_was_stopped_votes_no_more_and_votes_again_when_it_is_back() {
     assert_eq!(voters(&world), 3, "{}", world.standing());
 }
 
-/// The member's file is read again while its daemon runs.
+/// The member's configuration file is reloaded while its daemon is running.
 #[test]
 fn a_member_that_is_tagged_meanwhile_does_not_lead() {
     for (tagged, chosen) in [(1, 2), (2, 1)] {
@@ -115,7 +115,8 @@ fn a_member_votes_again_without_the_tag_novote() {
     }
 }
 
-/// Two settings in one change, and one of them back: each counts from the entry on that has it.
+/// Changes two settings together and then reverts one. Each setting applies from the log entry that
+/// contains it.
 #[test]
 fn commits_wait_for_a_standby_while_strict_mode_is_on() {
     let synchronous_mode = Some(Mode::Is(true));
@@ -132,7 +133,7 @@ fn commits_wait_for_a_standby_while_strict_mode_is_on() {
     assert!(world.client.commits.len() > acknowledged, "{}", world.standing());
 }
 
-/// As in production, where it is in force long before a promotion.
+/// As in production, the placeholder is in effect on a standby long before a promotion.
 #[test]
 fn a_standby_names_the_placeholder_of_strict_mode() {
     let mut plan = Plan::quiet(7, 3);
@@ -149,7 +150,7 @@ fn a_standby_names_the_placeholder_of_strict_mode() {
     }
 }
 
-/// The ttl that the cluster was created with is over long before.
+/// The ttl that the cluster was created with would have expired much earlier.
 #[test]
 fn a_refused_promotion_counts_for_the_ttl_in_force() {
     let mut world = story(Fault::Patch(Settings { ttl: Some(20), ..Settings::default() }));
@@ -166,7 +167,7 @@ fn a_refused_promotion_counts_for_the_ttl_in_force() {
     assert_eq!([counts(35_000), counts(45_000)], [true, false]);
 }
 
-/// I-QC: the checkpointer would have to lose its setting.
+/// I-QC: this could happen only if the checkpointer lost its setting.
 #[test]
 fn a_strict_leader_that_no_longer_waits_is_told() {
     let synchronous_mode = Some(Mode::Is(true));
@@ -181,7 +182,8 @@ fn a_strict_leader_that_no_longer_waits_is_told() {
     assert_eq!(broken.promise, "I-QC", "{broken}");
 }
 
-/// I-PA: neither the leader's server nor a standby's ends in a pause, unless that is ordered.
+/// I-PA: during a pause, neither the leader's server nor a standby's is stopped unless an operator
+/// requests it.
 #[test]
 fn a_server_that_is_stopped_in_a_pause_is_told() {
     let mut world = story(Fault::Pause { ms: 3_000_000 });
@@ -196,7 +198,7 @@ fn a_server_that_is_stopped_in_a_pause_is_told() {
     assert_eq!((is_told(9_900), is_told(20_000)), ([false; 3], [true; 3]));
 }
 
-/// I-SW: the leader has written something that no standby received.
+/// I-SW: the leader has written WAL that no standby received.
 #[test]
 fn a_switchover_to_a_member_that_lacks_something_is_told() {
     let mut world = story(Fault::Resume);
@@ -242,7 +244,7 @@ fn an_isolated_leader_stops_before_another_leads_and_returns_as_a_replica() {
     assert_eq!(world.missing(), None, "{}", world.standing());
 }
 
-/// A quiet cluster of three with this ttl, whose hosts have watchdog devices.
+/// Returns a fault-free three-node cluster with the given ttl whose hosts have watchdog devices.
 fn watched(ttl_s: u64) -> World {
     let mut plan = Plan { watchdog: true, heal_at: 3_600_000, ..Plan::quiet(7, 3) };
     plan.config["ttl"] = ttl_s.into();
@@ -250,7 +252,8 @@ fn watched(ttl_s: u64) -> World {
     World::new(plan)
 }
 
-/// The guard stands still with a suspended host, and stops PostgreSQL on one that is cut off.
+/// On a suspended host the guard is suspended too. On a partitioned host the guard stops
+/// PostgreSQL.
 #[test]
 fn a_watchdog_resets_a_suspended_leader_and_none_that_is_cut_off() {
     let (target, ms) = (Target::Holder, 60_000);
@@ -269,7 +272,8 @@ fn a_watchdog_resets_a_suspended_leader_and_none_that_is_cut_off() {
     }
 }
 
-/// I-WD: the deadline in force leaves the device its time at once, not only when more renewals are answered.
+/// I-WD: the effective deadline must reserve time for the device immediately, not only after
+/// further renewals are acknowledged.
 #[test]
 fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
     let mut world = watched(10);
@@ -284,7 +288,7 @@ fn a_leader_cut_off_as_its_watchdog_opens_is_stopped_first() {
     run_until(&mut world, later);
 }
 
-/// The time that the device reserved in the long lease is more than the whole short one.
+/// The time reserved for the device under the long ttl exceeds the entire short ttl.
 #[test]
 fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
     let mut world = watched(30);
@@ -301,7 +305,8 @@ fn a_ttl_too_short_for_a_watchdog_closes_only_the_device() {
     assert_eq!(seen(&world), (Some(leader), generation, false), "{}", world.standing());
 }
 
-/// Every file under `tests/scenario`; `surus sim --scenario FILE --verbose` shows one in full.
+/// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one scenario
+/// in full.
 #[test]
 fn the_scenario_files_end_as_they_say() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");

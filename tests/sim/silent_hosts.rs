@@ -1,4 +1,4 @@
-//! Synchronous standbys that go silent, or that cannot be promoted for another reason.
+//! Tests of synchronous standbys that become unreachable or cannot be promoted for another reason.
 use serde_json::{Value, json};
 use surus::pure::cluster::state::Sync;
 use surus::sim::engine::world::World;
@@ -90,7 +90,7 @@ fn standby_with_frozen_daemon_is_replaced_without_stalling_commits() {
     }
 }
 
-/// Its PostgreSQL still confirms commits, and strict mode has no alternative to it.
+/// The standby's PostgreSQL still acknowledges commits, and strict mode has no alternative standby.
 #[test]
 fn last_standby_with_dead_daemon_stays_synchronous_in_strict_mode() {
     let mut world = cluster(3, 1, &json!({"synchronous_mode_strict": true}));

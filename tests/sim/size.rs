@@ -1,4 +1,5 @@
-//! What only size shows: a log that is compacted many times over, hundreds of timelines, many members.
+//! Tests at scale: a Raft log that is compacted many times, hundreds of timelines, and many
+//! members.
 use serde_json::json;
 use surus::pure::cluster::state::command::Command;
 use surus::sim::driver::consensus::propose;
@@ -16,7 +17,7 @@ fn run_until(world: &mut World, real_ms: u64) {
     }
 }
 
-/// One member is away meanwhile and needs a snapshot, another begins again in the middle.
+/// One member is down during the writes and needs a snapshot, and another member restarts midway.
 #[test]
 fn five_thousand_entries_reach_members_that_were_away() {
     let away = Fault::PowerCut { target: Target::Node(2), ms: 30_000 };
@@ -38,7 +39,7 @@ fn five_thousand_entries_reach_members_that_were_away() {
     assert!(known[0].0 > 4_500 && known.iter().all(|other| *other == known[0]), "{known:?}");
 }
 
-/// Their numbers have one, two and three hexadecimal digits.
+/// The timeline IDs have one, two and three hexadecimal digits.
 #[test]
 fn after_three_hundred_switchovers_all_is_well() {
     let switchovers = (0..300).map(|nth| (10_000 + nth * 4_000, Fault::Switchover));
@@ -51,7 +52,7 @@ fn after_three_hundred_switchovers_all_is_well() {
     assert_eq!(world.checks.lost(), 0);
 }
 
-/// Fifty with `SURUS_ALL=1`: that takes minutes.
+/// With `SURUS_ALL=1` the test uses fifty members and takes minutes.
 #[test]
 fn many_members_follow_one_leader_and_the_next() {
     let members = if std::env::var_os("SURUS_ALL").is_some() { 50 } else { 12 };

@@ -1,6 +1,6 @@
-//! Every place of a machine, under everything that the rest of the cluster may be then: a daemon comes back there
-//! and goes on. It breaks no promise on the way, is nowhere without a way out, and the cluster is well within
-//! its bound.
+//! Resumes a daemon in every state of a machine, combined with every possible state of the rest of
+//! the cluster. No promise may be violated, no state may be a dead end, and the cluster must become
+//! healthy within the recovery bound.
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -17,7 +17,8 @@ mod standby_leader;
 
 type Walked = BTreeSet<StepWalked>;
 
-/// Where one can be, and what does not end the machine.
+/// Returns the states of a flow in which the machine can rest: neither compound, final nor
+/// transient.
 fn places(flow: &str) -> Vec<String> {
     let (_, json) = BUILT_IN.iter().find(|(id, _)| *id == flow).expect("it is built in");
     let chart = Chart::parse(json).expect("the build has checked it");
@@ -27,7 +28,8 @@ fn places(flow: &str) -> Vec<String> {
     rests.map(|(_, state)| state.name.to_string()).collect()
 }
 
-/// Nothing on the way breaks a promise, and all is well in the end, but not before this time.
+/// Runs the simulation and checks that no promise is violated and that the cluster is healthy at
+/// some time after `not_before`.
 fn comes_back(mut world: World, not_before: u64) -> Result<(u64, Walked), String> {
     let until = world.now() + RECOVERY_MS_MAX;
     while world.now() < until {
@@ -39,16 +41,17 @@ fn comes_back(mut world: World, not_before: u64) -> Result<(u64, Walked), String
     Err(format!("{}\n{}", world.missing().unwrap_or_default(), world.standing()))
 }
 
-/// True when every case is to be run, and all steps are to be walked.
+/// Returns true if all cases are run, in which case every transition must be covered.
 pub fn is_whole() -> bool {
     std::env::var_os("SURUS_ALL").is_some()
 }
 
-/// CI has time for every 61st case (no table of cases has a multiple of 61 rows, so each kind
-/// comes up); `SURUS_ALL=1` takes them all.
+/// CI runs only every 61st case. No case table has a multiple of 61 rows, so every kind of case is
+/// included. `SURUS_ALL=1` runs all cases.
 const SLICE: usize = 61;
 
-/// All of so many cases come back, or a slice of them; the steps that were walked.
+/// Runs all `count` cases, or a sample of them, and checks that each one recovers. Returns the
+/// covered transitions.
 fn every(
     count: u64,
     one: impl Fn(u64) -> Result<(u64, Walked), String> + std::marker::Sync,
@@ -79,7 +82,7 @@ fn every(
     walked
 }
 
-/// The steps of a flow that all cases together did not walk.
+/// Returns the transitions of a flow that no case covered.
 fn missing(flow: &str, walked: &Walked) -> Vec<String> {
     let missing = reach(walked).steps_missing.into_iter();
     missing.filter_map(|step| Some(step.strip_prefix(flow)?.strip_prefix(": ")?.into())).collect()

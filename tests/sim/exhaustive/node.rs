@@ -1,5 +1,5 @@
-//! Every place of the node's machine, under every decision of the arbiter, with everything that may lie and run
-//! on its host.
+//! Tests every state of the node machine, under every decision of the arbiter, with every
+//! combination of data directory contents and running server on the host.
 use serde_json::json;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
@@ -30,7 +30,7 @@ const EPOCH: u64 = 5;
 const TTL_MS: u64 = 3000;
 const RECORDS: u64 = 60;
 
-/// What the log says of the lease.
+/// The lease holder according to the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Decided {
     Mine,
@@ -38,13 +38,13 @@ enum Decided {
     Nobody,
 }
 
-/// What lies on n0.
+/// The contents of n0's data directory.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Lies {
     Empty,
     Incomplete,
     Standby,
-    /// With a tail that nobody else has.
+    /// A standby with trailing WAL that no other node has.
     StandbyAhead,
     Primary,
     PrimaryAhead,
@@ -61,9 +61,9 @@ enum Runs {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Armed {
     No,
-    /// For the lease in force, which is ours.
+    /// Armed for the current lease, which this node holds.
     Now,
-    /// For one that is over.
+    /// Armed for an expired lease.
     Before,
 }
 
@@ -74,29 +74,31 @@ struct Case {
     runs: Runs,
     armed: Armed,
     synchronous: bool,
-    /// It remembers its lease, its upstream and what lies there; else what was before.
+    /// Whether the journal has the current lease, upstream and data directory state, rather than
+    /// outdated values.
     knows: bool,
-    /// What runs was not started by Surus.
+    /// Whether the running server was started outside of Surus.
     unmanaged: bool,
     paused: bool,
 }
 
 impl Case {
-    /// Nothing that the promises exclude from the start.
+    /// Returns false for cases that the promises rule out from the start.
     fn can_be(self) -> bool {
         let has_data = !matches!(self.lies, Lies::Empty | Lies::Incomplete);
         let primary = matches!(self.lies, Lies::Primary | Lies::PrimaryAhead);
         let leads = self.decided == Decided::Mine && self.armed == Armed::Now;
         match self.runs {
             Runs::Nothing => self.armed != Armed::Now || self.decided == Decided::Mine,
-            // Whose server runs under our own lease is a matter for a person.
+            // A foreign server that runs under this node's lease requires an operator.
             Runs::Standby if self.lies == Lies::Stranger && self.decided == Decided::Mine => false,
             Runs::Standby => has_data && !primary && self.armed == Armed::No,
             Runs::Primary => primary && leads,
         }
     }
 
-    /// A lease is given back only after `disarm_guard` is done, which is refused beside a primary.
+    /// A lease is released only after `disarm_guard` succeeds, and that operation is refused while
+    /// a primary is running.
     fn can_be_at(self, place: &str) -> bool {
         place != "returning_lease" || self.runs != Runs::Primary
     }
@@ -154,7 +156,7 @@ fn led_last(case: Case) -> usize {
     holder(case).unwrap_or(1)
 }
 
-/// Whom commits have waited for, where they did.
+/// Returns the synchronous standby, for cases with synchronous mode.
 fn standby(case: Case) -> String {
     format!("n{}", if led_last(case) == 1 { 2 } else { 1 })
 }
@@ -199,18 +201,18 @@ fn copy(identity: u64, standby: bool, tail: u64) -> Cluster {
     Cluster { clean: false, ..Cluster::whole(identity, wal, standby) }
 }
 
-/// As the leader's settings have it, and every copy of them.
+/// Returns `synchronous_standby_names` as set on the leader and inherited by every replica.
 fn names(case: Case) -> String {
     if case.synchronous { first_names(1, &[standby(case)].into()) } else { String::new() }
 }
 
-/// A running member that is where the decision says.
+/// Sets up another running member in the role that the lease implies.
 fn place_other(world: &mut World, at: usize, case: Case) {
     let leads = holder(case) == Some(at);
     let upstream = holder(case).filter(|holder| *holder != at);
     let mut copy = copy(IDENTITY, !leads, 0);
     if case.decided == Decided::Theirs {
-        copy.wal.push(3, 800_000_000); // n1 was promoted, n0 has not seen it
+        copy.wal.push(3, 800_000_000); // n1 was promoted; n0 has not seen it
     }
     copy.synchronous_standby_names = names(case);
     world.hosts[at].postgres.data = Data::Present(copy);
@@ -237,7 +239,7 @@ fn arm(world: &mut World, at: usize, epoch: u64, ahead_ms: u64) {
     host.guard.set_timer(host.postgres.runs(), ctx);
 }
 
-/// The journal says that it was here.
+/// Writes a journal entry that puts the node in the given state.
 fn remember(world: &mut World, at: usize, place: &str, known: NodeFlow) {
     let (_, step) = Machine::start(known);
     let record = Record { to: place.to_owned(), ..step.record };
@@ -275,14 +277,15 @@ fn place_own(world: &mut World, case: Case, place: &str) {
         Armed::Before => arm(world, 0, EPOCH - 1, 0),
     }
     let mut known = memory(world, case, upstream);
-    // The only edge that leads there drops it.
+    // The only transition into this state clears the upstream.
     known.upstream.take_if(|_| place == "detaching");
     remember(world, 0, place, known);
 }
 
-/// What it knew when it went: how things are, or how they were before.
+/// Returns the knowledge that the node had when it stopped, either current or outdated.
 fn memory(world: &World, case: Case, upstream: Option<usize>) -> NodeFlow {
-    // An epoch has one holder: that of another's lease is never remembered as one's own.
+    // An epoch has only one holder, so a node never remembers the epoch of another node's lease as
+    // its epoch.
     let epoch = EPOCH - u64::from(!(case.knows && case.decided == Decided::Mine));
     let known = if case.knows { upstream } else { Some(2) };
     let data = match case.knows {
@@ -316,7 +319,7 @@ fn world(case: Case, place: &str, seed: u64) -> World {
     (1..3).for_each(|at| place_other(&mut world, at, case));
     place_own(&mut world, case, place);
     if place == "rebuilding" {
-        world.checks.reinitialized.insert(0); // or it would not be there
+        world.checks.reinitialized.insert(0); // required to reach this state
     }
     world.checks.cluster_id = Some(String::from("c"));
     world.checks.identity = Some(IDENTITY);
@@ -324,12 +327,12 @@ fn world(case: Case, place: &str, seed: u64) -> World {
     world
 }
 
-/// What happens as soon as the daemon is back.
+/// Faults that are injected as soon as the daemon has restarted.
 const NOTHING: Option<Fault> = None;
 const STOP: Option<Fault> = Some(Fault::Stop { target: Target::Node(0), ms: 2 * TTL_MS });
 const POSTGRES_DIES: Option<Fault> = Some(Fault::KillPostgres { target: Target::Node(0) });
 
-/// Every case at every place; the steps that were walked.
+/// Runs every case in every state and returns the covered transitions.
 fn everywhere(happens: Option<Fault>, cases: impl IntoIterator<Item = Case>) -> Walked {
     let (cases, places) = (Vec::from_iter(cases), places(NodeFlow::ID));
     assert!(places.len() > 25 && cases.len() > 30, "{} {}", places.len(), cases.len());
@@ -356,14 +359,14 @@ fn from_every_place_under_every_decision_the_cluster_comes_back() {
     everywhere(NOTHING, Case::all());
 }
 
-/// PostgreSQL dies at once, if it runs.
+/// PostgreSQL dies immediately if it is running.
 #[test]
 fn at_every_place_under_every_decision_postgresql_may_die() {
     assert_walked("(postgres_died)", &everywhere(POSTGRES_DIES, Case::all()), &[]);
 }
 
-/// The daemon is told to stop as soon as it is back there, and started again later; there is no place
-/// from which it does not get out.
+/// The daemon is signaled to stop as soon as it has resumed in the state, and is restarted later.
+/// It must be able to leave every state.
 #[test]
 fn at_every_place_under_every_decision_the_daemon_can_be_told_to_stop() {
     let unmanaged = Case::all().into_iter().map(|case| Case { unmanaged: true, ..case });
@@ -372,17 +375,18 @@ fn at_every_place_under_every_decision_the_daemon_can_be_told_to_stop() {
     assert_walked("→ shutting_down", &walked, &[]);
 }
 
-/// PostgreSQL runs on then; the pause ends after the daemon is back.
+/// PostgreSQL keeps running in this case. The pause ends after the daemon has restarted.
 #[test]
 fn at_every_place_in_a_pause_the_daemon_can_be_told_to_stop() {
     let running = Case::all().into_iter().filter(|case| case.runs != Runs::Nothing);
     let walked = everywhere(STOP, running.map(|case| Case { paused: true, ..case }));
-    // `must_start_first` goes before it.
+    // `must_start_first` takes precedence over this transition.
     let never = ["restarting → giving_up_vote (situation_changed)"];
     assert_walked("→ giving_up_vote", &walked, &never);
 }
 
-/// Of the steps whose text has this part, all were walked but those of `never`.
+/// Asserts that every transition whose text contains `part` was covered, except for those in
+/// `never`.
 #[track_caller]
 fn assert_walked(part: &str, walked: &Walked, never: &[&str]) {
     let mut missing = missing(NodeFlow::ID, walked);

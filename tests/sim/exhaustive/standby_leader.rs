@@ -1,5 +1,5 @@
-//! At every place of the standby leader's machine, however it came there, one more thing happens: to the other site,
-//! to the leader, or the order comes that promotes this site.
+//! Injects one more event in every state of the standby leader's machine, however that state was
+//! reached: a fault at the remote site, a fault on the leader, or a request to promote this site.
 use serde_json::{Value, json};
 use surus::pure::cluster::state::FailoverRequest;
 use surus::pure::cluster::state::command::Command;
@@ -16,22 +16,22 @@ use surus::sim::plan::{Plan, standby_section};
 
 use super::{comes_back, every, is_whole, missing, places};
 
-/// Then everybody streams.
+/// Time by which all members are streaming.
 const READY_MS: u64 = 15_000;
-/// So long what happens first may take to lead to the place.
+/// Maximum time for the initial events to lead to the target state.
 const COMES_THERE_MS: u64 = 9_000;
-/// And then all faults end, and this site is promoted.
+/// Time at which all faults end and this site is promoted.
 const HEAL_MS: u64 = READY_MS + COMES_THERE_MS + 6_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Happens {
     SiteIsDown,
-    /// Another cluster answers under its address.
+    /// A different cluster responds at the remote site's address.
     SiteIsReplaced,
     SiteIsItselfAgain,
-    /// A standby answers there.
+    /// A standby responds at the remote site's address.
     SiteIsReadOnly,
-    /// Promoted without the last that we have.
+    /// The remote site was promoted without the latest WAL that this site has.
     SiteWentAnotherWay,
     Stop,
     DaemonDies,
@@ -67,7 +67,8 @@ const ALL: [Happens; 16] = [
     Promotion,
 ];
 
-/// What leads somewhere; `OperationsFail` stands before a second one.
+/// Event sequences that lead to the different states. `OperationsFail` precedes the event whose
+/// operation should fail.
 const FIRST: [&[Happens]; 10] = [
     &[SiteIsReadOnly, OperationsFail, SectionIsEdited],
     &[SectionIsEdited],
@@ -81,7 +82,7 @@ const FIRST: [&[Happens]; 10] = [
     &[PostgresDies],
 ];
 
-/// A standby cluster that has come to rest; who leads it.
+/// Returns a standby cluster in steady state, and its leader.
 fn standby_cluster(seed: u64) -> (World, usize) {
     let mut plan = Plan::quiet(seed, 3);
     plan.config["standby_cluster"] = standby_section();
@@ -97,7 +98,7 @@ fn standby_cluster(seed: u64) -> (World, usize) {
     (world, holder)
 }
 
-/// Where a standby leader is, if there is one.
+/// Returns the state of the standby leader's machine, or an empty string if there is none.
 fn place(world: &World) -> String {
     let flows = world.hosts.iter().filter_map(|host| Some(&host.daemon.as_ref()?.flows));
     let mut machines = flows.flatten().map(|flow| flow.frame.machine());
@@ -156,8 +157,9 @@ fn whatever_happens_at_any_place_of_the_standby_leader_the_cluster_comes_back() 
         happen(&mut world, holder, then);
         comes_back(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
     });
-    // Of a remote that went on nobody is promoted; what the log refuses, a newer lease has made void, and
-    // that is heard first. Without the lease the remote is not polled, so that `is_back_on_course` holds first.
+    // No member is promoted while the remote site is ahead. If the Raft log rejects a command, a
+    // newer lease has made it obsolete, and the flow learns of that lease first. Without the lease
+    // the remote is not polled, so `is_back_on_course` holds first.
     let never = [
         "behind_remote → stepped_down (situation_changed)",
         "behind_remote → leaving_standby (situation_changed)",
