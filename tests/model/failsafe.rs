@@ -1,9 +1,10 @@
-//! P1 with `failsafe_mode`: a leader that no arbiter answers goes on, and never beside another one.
+//! Model-checks P1 with `failsafe_mode`: a leader that cannot reach an arbiter continues, but never
+//! concurrently with another leader.
 //!
-//! Node 1 leads and is cut off from the arbiter, a witness; node 2 is heard by both. The arbiter ends the
-//! lease when it may, and grants the next one to node 2. Requests for a promise and their answers may be
-//! as late as they like, or never come; node 2 may be started again. Node 2 takes up its lease as soon as
-//! it can, and its clock is the faster one.
+//! Node 1 is the leader and is partitioned from the arbiter, which is a witness. Node 2 is
+//! reachable from both. The arbiter ends the lease when it is allowed to and grants the next lease
+//! to node 2. Promise requests and their responses may be delayed arbitrarily or lost, and node 2
+//! may restart. Node 2 uses its lease as early as possible and has the faster clock.
 use std::sync::Arc;
 
 use serde_json::json;
@@ -26,15 +27,15 @@ const STEP_MS: Millis = 500;
 const TTL_MS: Millis = 2_000;
 const STEPS: u64 = 9;
 
-/// A fault that the promise must not survive.
+/// A mutation that must lead to a violation of P1.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// Node 2 does not keep its promise over a restart.
+    /// Node 2 forgets its promise on restart.
     ForgottenByRestart,
-    /// Node 1 counts on node 2's promise before it has asked.
+    /// Node 1 relies on node 2's promise before requesting it.
     NotAsked,
-    /// The clocks run apart by more than is promised.
+    /// The clocks drift by more than the assumed bound.
     ClocksApart,
 }
 
@@ -44,10 +45,10 @@ enum Entry {
     Grant,
 }
 
-/// What one node has: its half of the lease, and its guard.
+/// The state of one node: the holder side of the lease protocol, and the guard.
 #[derive(Clone, Debug, PartialEq, Hash)]
 struct Node {
-    /// Entries that it has applied.
+    /// Number of applied log entries.
     applied: usize,
     holder: Holder,
     guard: Grant,
@@ -55,15 +56,15 @@ struct Node {
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 struct World {
-    /// Steps of real time.
+    /// Real time, in steps.
     now: u64,
     log: Log<Entry>,
     first: Node,
     second: Node,
-    /// The record of node 2's promise, as it is on the disk.
+    /// Node 2's promise as persisted on disk.
     record: Option<(u64, Millis)>,
     restarted: bool,
-    /// The last request for a promise, and the last promise, on their ways.
+    /// The latest promise request and the latest promise that are in flight.
     request: Option<(Renewal, Millis)>,
     promise: Option<(Renewal, Millis)>,
     arbiter: Arbiter,
@@ -80,7 +81,7 @@ enum Action {
     },
     LeaseEnds,
     Granted,
-    /// Node 2 renews its lease, is answered at once, and arms its guard.
+    /// Node 2 renews its lease, receives an immediate acknowledgment, and arms its guard.
     Leads,
     Restart,
 }
@@ -118,14 +119,14 @@ impl Cut {
         Cut { fault, settings: [settings(1), settings(2)], dynamic }
     }
 
-    /// Node 1 has the slower clock: its guard acts late.
+    /// Returns a node's local time. Node 1 has the slower clock, so its guard acts late.
     fn clock(&self, world: &World, first: bool) -> Millis {
         let percent = if self.fault == Fault::ClocksApart { 50 } else { 1 };
         let now = 10_000 + world.now * STEP_MS;
         if first { 10_000 + world.now * STEP_MS * (100 - percent) / 100 } else { now }
     }
 
-    /// Lets one node's half of the lease act on what that node has applied.
+    /// Runs `act` on one node's holder, with the cluster state that the node has applied.
     fn node<T>(
         &self,
         world: &mut World,
@@ -141,7 +142,8 @@ impl Cut {
         act(&ctx, &mut node.holder)
     }
 
-    /// Node 1 renews its lease: no arbiter answers, so its members are asked. Its guard follows.
+    /// Node 1 renews its lease. No arbiter responds, so it requests promises from the members and
+    /// then updates its guard.
     fn renew(&self, world: &mut World) {
         let asked = self.node(world, true, |ctx, holder| {
             let mut out = Outbox::default();
@@ -281,7 +283,8 @@ impl Model for Cut {
             promise: None,
             arbiter,
         };
-        // The arbiter answers node 1 for the last time, and its PostgreSQL begins to write.
+        // The arbiter acknowledges node 1's renewal for the last time, and node 1's PostgreSQL
+        // starts writing.
         self.node(&mut world, true, |ctx, holder| {
             let mut out = Outbox::default();
             let renewal = holder.follow(ctx, &mut out).expect("it is due");
@@ -342,7 +345,8 @@ impl Model for Cut {
 const PROMISE: &str = "one node writes at a time";
 
 impl Cut {
-    /// Until the guard has stopped it, which may take the whole margin at node 1.
+    /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin on
+    /// node 1.
     fn may_write(&self, world: &World, first: bool) -> bool {
         let (node, margin) = if first { (&world.first, MARGIN_MS) } else { (&world.second, 0) };
         node.guard.is_armed() && self.clock(world, first) < node.guard.deadline() + margin

@@ -1,12 +1,14 @@
-//! P1: a lease ends only when its holder cannot write any more.
+//! Model-checks P1: a lease ends only when its holder can no longer write.
 //!
-//! A holder with its guard, and an arbiter. Renewals, answers, entries of the log and an earlier
-//! deadline of the guard may be as late as they like, or never come; the arbiter is replaced once; the
-//! ttl may change. The holder's clock is slower than the arbiter's by as much as is promised.
+//! The model has a holder with its guard, and an arbiter. Renewals, acknowledgments, log entries
+//! and the shortening of the guard's deadline may be delayed arbitrarily or lost. The arbiter is
+//! replaced once, and the ttl may change. The holder's clock is slower than the arbiter's by the
+//! maximum assumed drift.
 //!
-//! What can only help the holder to write longer is done at once: renewals are sent when they are
-//! due, and the guard is armed, and given later deadlines, when the answer is there. So is a guard whose deadline
-//! ends with a pause: the later it is bound again, the longer it may write.
+//! Steps that can only let the holder write longer happen immediately: renewals are sent when they
+//! are due, and the guard is armed or extended as soon as the acknowledgment arrives. The removal
+//! of the guard's deadline during a pause is also immediate, because the holder can write until the
+//! guard has a deadline again.
 use std::sync::Arc;
 
 use serde_json::json;
@@ -25,35 +27,36 @@ use super::log::Log;
 const STEP_MS: Millis = 500;
 const EPOCH: u64 = 1;
 
-/// `SURUS_ALL=1` walks further, and starts the holder's daemon again: that takes minutes.
+/// Returns true if `SURUS_ALL=1` is set. The search then goes deeper and includes a restart of the
+/// holder's daemon, which takes minutes.
 fn is_whole() -> bool {
     std::env::var_os("SURUS_ALL").is_some()
 }
 
-/// The end of a walk in which the cluster is paused, in steps of time.
+/// Returns the time bound, in steps, for a search that includes a pause.
 fn pause_steps() -> u64 {
     if is_whole() { 6 } else { 5 }
 }
 
-/// A fault that the promise must not survive.
+/// A mutation that must lead to a violation of P1.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// A new arbiter does not respect what an earlier one may have confirmed.
+    /// A new arbiter ignores renewals that the previous arbiter may have confirmed.
     ElectionForgotten,
-    /// Renewals are answered while the end of their lease is on its way.
+    /// Renewals are acknowledged while the end of the lease is being committed.
     AnsweredWhileItEnds,
-    /// The clocks run apart by more than is promised.
+    /// The clocks drift by more than the assumed bound.
     ClocksApart,
-    /// The log learns of a shorter ttl although no guard is bound to it.
+    /// A shorter ttl is recorded in the log although the guard has not applied it.
     GuardNotBound,
-    /// A pause is over for the log while the guard has no deadline yet.
+    /// The log records the end of a pause while the guard has no deadline yet.
     GuardWithoutDeadline,
-    /// An end of the lease that was judged before a pause counts after it.
+    /// A lease expiry that was decided before a pause is applied after the pause.
     LateEndCounts,
 }
 
-/// What stands in the log.
+/// A Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Entry {
     Configure { ttl: u64 },
@@ -65,23 +68,23 @@ enum Entry {
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 struct World {
-    /// Steps of real time.
+    /// Real time, in steps.
     now: u64,
     log: Log<Entry>,
-    /// Entries that the holder has applied.
+    /// Number of log entries that the holder has applied.
     applied: usize,
     holder: Holder,
     guard: Grant,
-    /// The last renewal, until the arbiter has it or the next one follows it.
+    /// The latest renewal, until the arbiter receives it or the next renewal replaces it.
     renewal: Option<Renewal>,
-    /// The last answer, on its way.
+    /// The latest acknowledgment in flight.
     ack: Option<Ack>,
     arbiter: Arbiter,
-    /// A change of the lease's ttl, or the end of a pause, that the holder has proposed.
+    /// The holder's pending proposal: a change of the lease's ttl or the end of a pause.
     proposed: Option<Entry>,
-    /// The holder's daemon was started again.
+    /// Whether the holder's daemon has restarted.
     restarted: bool,
-    /// The end of the lease, proposed and not committed yet.
+    /// The end of the lease, if it is proposed but not yet committed.
     ending: Option<Entry>,
 }
 
@@ -90,13 +93,14 @@ enum Action {
     TimePasses,
     /// The holder applies its next entry.
     Apply,
-    /// A majority confirms the arbiter, which answers the renewal.
+    /// A majority confirms the arbiter, which then acknowledges the renewal.
     Confirm,
-    /// The answer arrives.
+    /// The acknowledgment arrives.
     Answer,
-    /// The guard is given the deadline in force, which is earlier than before.
+    /// The guard receives the effective deadline, which is earlier than its current one.
     Bind,
-    /// Another node becomes the arbiter; what the last one proposed is in its log, or is lost.
+    /// Another node becomes the arbiter. The previous arbiter's proposal is either in the new
+    /// arbiter's log or lost.
     Elect {
         keeps: bool,
     },
@@ -105,12 +109,13 @@ enum Action {
     /// The operator changes the ttl.
     Configure,
     ProposeTtl,
-    /// What the holder has proposed stands in the log.
+    /// The holder's proposal is committed.
     Commit,
-    /// The operator pauses the cluster, or resumes.
+    /// The operator pauses or resumes the cluster.
     Pause,
     ProposeEndOfPause,
-    /// The holder's daemon dies and is back: it knows one entry less, its proposals are on their way, its guard stays.
+    /// The holder's daemon restarts. It has applied one entry fewer, its proposals are still in
+    /// flight, and its guard is unchanged.
     Restart,
 }
 
@@ -136,13 +141,13 @@ struct Leases {
     fault: Fault,
     holder: Settings,
     arbiter: Settings,
-    /// The ttl in s, at first and after each change, and the configuration with it.
+    /// The ttl in seconds, initially and after each change, with the corresponding configuration.
     ttls: Vec<(u64, Dynamic)>,
-    /// How often the operator pauses or resumes.
+    /// Number of times that the operator pauses or resumes.
     pauses: usize,
-    /// The holder's daemon may be started again, once; it takes minutes to walk.
+    /// Whether the holder's daemon may restart once. The search then takes minutes.
     restarts: bool,
-    /// The end of the walk, in steps of time.
+    /// Time bound of the search, in steps.
     steps: u64,
 }
 
@@ -190,7 +195,7 @@ impl Leases {
         Context { now, wall: "", own, cluster, dynamic, role }
     }
 
-    /// Lets the holder's half act on what the holder has applied.
+    /// Runs `act` on the holder, with the cluster state that the holder has applied.
     fn holder<T>(&self, world: &mut World, act: impl FnOnce(&Context, &mut Holder) -> T) -> T {
         let cluster = Arc::clone(world.log.after(world.applied).expect("it has applied it"));
         act(&self.context(false, self.holder_now(world), &cluster), &mut world.holder)
@@ -236,7 +241,7 @@ impl Leases {
         before != (world.guard, world.holder.clone())
     }
 
-    /// PostgreSQL begins to write.
+    /// Arms the guard, after which PostgreSQL starts writing.
     fn arm(&self, world: &mut World) -> bool {
         let now = self.holder_now(world);
         let live = world.holder.live_lease(now, world.applied as u64);
@@ -317,7 +322,7 @@ impl Leases {
         end.is_none_or(|end| commit(world, end))
     }
 
-    /// False where the action is not possible now, or changes nothing.
+    /// Applies an action. Returns false if the action is not enabled or changes nothing.
     fn act(&self, world: &mut World, action: Action) -> bool {
         match action {
             Action::TimePasses => {
@@ -432,14 +437,14 @@ fn is_over(world: &World) -> bool {
 }
 
 impl Leases {
-    /// Until the guard has stopped it, which may take the whole margin.
+    /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin.
     fn may_write(&self, world: &World) -> bool {
         let now = self.holder_now(world);
         world.guard.is_armed() && now < world.guard.deadline() + MARGIN_MS
     }
 }
 
-/// Everything within the bounds, or up to the first history that breaks the promise.
+/// Explores all states within the bounds, stopping at the first history that violates the promise.
 fn walk(fault: Fault, changes: (&[u64], usize), steps: u64) -> impl Checker<Leases> {
     let began = std::time::Instant::now();
     let walked = Leases::new(fault, changes, steps)

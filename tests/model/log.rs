@@ -1,4 +1,4 @@
-//! The replicated log of a small world: entries by name, and the state of the cluster after each.
+//! The replicated log of a model: abstract entries, and the cluster state after each entry.
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::cluster::state::command::{Command, Outcome};
 
-/// States are shared among all histories that have the same entries: cheap to keep and to compare.
+/// A model log. Histories with the same entries share their states, which makes logs cheap to store
+/// and compare.
 #[derive(Clone, Debug)]
 pub struct Log<E> {
     entries: Arc<Vec<E>>,
@@ -14,7 +15,7 @@ pub struct Log<E> {
     known: Arc<Mutex<Known<E>>>,
 }
 
-/// The state after these entries; `None` where the last of them is refused.
+/// Cache of the state after each sequence of entries; `None` if the last entry is rejected.
 type Known<E> = HashMap<Vec<E>, Option<Arc<ClusterState>>>;
 
 impl<E: Clone + Eq + Hash> Log<E> {
@@ -23,22 +24,23 @@ impl<E: Clone + Eq + Hash> Log<E> {
         Log { entries: Arc::default(), states, known: Arc::default() }
     }
 
-    /// The state after the whole log.
+    /// Returns the state after all entries.
     pub fn head(&self) -> &Arc<ClusterState> {
         self.states.last().expect("there is the first")
     }
 
-    /// The state of a node that has applied so many entries; `None`: there are fewer.
+    /// Returns the state after `applied` entries, or `None` if the log is shorter.
     pub fn after(&self, applied: usize) -> Option<&Arc<ClusterState>> {
         self.states.get(applied)
     }
 
-    /// The number of such entries.
+    /// Returns the number of entries that match the predicate.
     pub fn count(&self, is_wanted: &dyn Fn(&E) -> bool) -> usize {
         self.entries.iter().filter(|entry| is_wanted(entry)).count()
     }
 
-    /// Commits an entry; false where it is refused: then it changes nothing, and is left out.
+    /// Commits an entry. If the entry is rejected, it is not appended and the function returns
+    /// false.
     pub fn commit(&mut self, entry: E, command: Command) -> bool {
         let mut entries = Vec::clone(&self.entries);
         entries.push(entry);

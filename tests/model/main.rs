@@ -1,7 +1,9 @@
-//! Small worlds of which every history is walked, over the very values that decide in production.
+//! Model checking: explores every history of small models that are built from the production
+//! decision types.
 //!
-//! Chance finds what is likely; here nothing within the bounds is left out. Each world has controls:
-//! faults that its promise does not survive, so that a world that proves nothing shows.
+//! Random simulation finds the likely failures, whereas these tests cover everything within their
+//! bounds. Each model includes mutations that must violate its promise, which shows that the model
+//! can detect a violation.
 mod failsafe;
 mod lease;
 mod log;

@@ -1,10 +1,13 @@
-//! P2: who may lead after the leader holds everything that was acknowledged.
+//! Model-checks P2: any member that may succeed the leader has every acknowledged commit.
 //!
-//! A leader and two standbys in synchronous mode. They flush in any order; one loses its leader, comes
-//! back, and may be copied anew before; the leader's look at them grows old; a proposal to the log may arrive long
-//! after the leader has given it up; PostgreSQL may read a setting late. Whatever can be acknowledged
-//! is acknowledged at once. At any moment the leader may die, or be suspended and go on when another one was chosen.
-//! Or the leader has just taken over, in strict mode, and no standby is there.
+//! The model has a leader and two standbys in synchronous mode. The standbys flush in any order.
+//! One standby disconnects and reconnects, and may be rebuilt in between. The leader's view of the
+//! standbys becomes stale, a proposal may be committed long after the leader has abandoned it, and
+//! PostgreSQL may apply a setting late. Commits are acknowledged as early as possible.
+//!
+//! At any moment the leader may die, or may be suspended and resume after another leader was
+//! chosen. In one variant, the leader has just taken over in strict mode and no standby is
+//! connected.
 mod world;
 
 use std::collections::BTreeMap;
@@ -69,7 +72,7 @@ impl Commits {
         Commits { fault, walked, own, dynamic, postgres: PostgresSettings::default() }
     }
 
-    /// The leader looks at PostgreSQL, and has heard of its standbys.
+    /// The leader polls PostgreSQL and receives the reports of its standbys.
     fn look(&self, world: &mut World) {
         let head = Arc::clone(world.log.head());
         let role = Role { is_inside: true, is_arbiter: true, is_settled: true, arbiter: 1 };
@@ -82,7 +85,8 @@ impl Commits {
             }
         };
         hear(&mut gossip, &world.look.standbys);
-        // As at the look that first showed these names: it said since when they are waited for.
+        // Replay the poll that first showed these names, which recorded since when commits wait for
+        // them.
         let first = Look { wal: world.look.waits_since, ..world.look.clone() };
         gossip.describe(&ctx, first.leader(), false);
         hear(&mut gossip, &world.standbys);
@@ -126,7 +130,7 @@ impl Commits {
         })
     }
 
-    /// The node's machine decides what is to be done.
+    /// The node's machine decides on the next step.
     fn decide(&self, world: &mut World) -> bool {
         if world.work != Work::None || world.proposed.len() > 1 {
             return false;
@@ -147,8 +151,8 @@ impl Commits {
         true
     }
 
-    /// As `src/host/operations/sync.rs`: where commits may wait for none, they are first seen to wait
-    /// for a standby that does not exist.
+    /// Applies the setting as the real operation does. If commits might not be waiting for any
+    /// standby, they must first be observed to wait for a placeholder standby that does not exist.
     fn set(&self, world: &mut World) -> bool {
         let Work::Setting(value) = world.work.clone() else { return false };
         let seen = world.waits || self.fault == Fault::ShownIsInForce;
@@ -187,7 +191,7 @@ impl Commits {
         true
     }
 
-    /// False where the action is not possible now, or changes nothing.
+    /// Applies an action. Returns false if the action is not enabled or changes nothing.
     fn act(&self, world: &mut World, action: Action) -> bool {
         match action {
             Action::Write => world.wal += 1,
@@ -241,19 +245,20 @@ impl Commits {
         true
     }
 
-    /// The members that the arbiter could let lead if the leader died now, and that lack a commit.
+    /// Returns true if, should the leader die now, the arbiter could promote a member that is
+    /// missing a commit.
     fn lacks_a_commit(&self, world: &World) -> bool {
         let head = world.log.head();
         let [b, c] = [0, 1].map(|at| standby_facts(at, &world.standbys[at]));
-        // Whoever answers: both standbys, or one of them.
+        // Either both standbys respond, or only one of them does.
         let heard = [[None, Some(&b), Some(&c)], [None, Some(&b), None], [None, None, Some(&c)]];
         heard.iter().any(|fresh| self.one_lacks_a_commit(world, head, fresh))
     }
 
-    /// The log once the lease was ended by time.
+    /// Returns the cluster state after the lease has expired.
     fn ended(&self, head: &ClusterState) -> ClusterState {
         let mut ended = head.clone();
-        // Every member knows that it has to leave such a leader.
+        // With keys, every member is known to detach from a leader whose lease has expired.
         ended.members.values_mut().for_each(|member| member.key = Some(NodeKey([7; 32])));
         let (epoch, reason) = (EPOCH, String::new());
         let over = Command::LeaseOver { epoch, reason, last: None, judged_at: None };
@@ -264,8 +269,9 @@ impl Commits {
         ended
     }
 
-    /// The leader was only suspended, and goes on when another one was chosen: it acknowledges a commit that the
-    /// next one lacks. Some standbys have left it by then, the others confirm all that they get.
+    /// Returns true if a leader that was only suspended, and resumes after another leader was
+    /// chosen, could acknowledge a commit that the new leader is missing. Some standbys have
+    /// detached from it by then, and the rest acknowledge everything that they receive.
     fn goes_on(&self, world: &World) -> bool {
         let ended = self.ended(world.log.head());
         let left = [[false, false], [true, false], [false, true]];
@@ -300,7 +306,7 @@ impl Commits {
             sync.quorum = 0;
         }
         let may_lead = self.may_lead(&state, fresh);
-        // The furthest is chosen.
+        // The most advanced standby is chosen.
         let chosen = may_lead.iter().map(|at| world.standbys[*at].flushed).max();
         let any = may_lead.iter().any(|at| world.standbys[*at].flushed < world.acknowledged);
         if self.walked == Walked::Quorum {
@@ -310,7 +316,7 @@ impl Commits {
         }
     }
 
-    /// The standbys that the arbiter could let lead, by these answers.
+    /// Returns the standbys that the arbiter could promote, given these responses.
     fn may_lead(&self, state: &ClusterState, fresh: &[Option<&Facts>; 3]) -> Vec<usize> {
         let all: Vec<Candidate> = (0..3)
             .map(|at| Candidate {
@@ -334,7 +340,7 @@ impl Commits {
     }
 }
 
-/// The node's machine in this state.
+/// Returns the node's machine in the given state.
 fn node_in(state: &str, sync_settled: bool, publishes: Option<Option<Sync>>) -> Machine<Node> {
     let sync_step = publishes.map(SyncStep::Publish);
     let (_, step) =
@@ -342,7 +348,8 @@ fn node_in(state: &str, sync_settled: bool, publishes: Option<Option<Sync>>) -> 
     Machine::resume(Record { to: state.to_owned(), ..step.record }).0
 }
 
-/// PostgreSQL acknowledges what its standbys have flushed, or everything where none is waited for.
+/// Acknowledges the commits that the standbys have flushed, or all commits if PostgreSQL waits for
+/// no standby.
 fn acknowledge(world: &mut World) {
     let flushed = match (world.waits, sync_standby_names::read(&world.names)) {
         (false, _) => world.wal,
@@ -470,14 +477,15 @@ impl Commits {
 
 const PROMISE: &str = "who may lead holds what was acknowledged";
 
-/// No commit is lost whether the leader dies now, or goes on after another one was chosen.
+/// The property that no commit is lost, whether the leader dies now or resumes after another leader
+/// was chosen.
 fn promise() -> Property<Commits> {
     Property::always(PROMISE, |model: &Commits, world: &World| {
         !model.lacks_a_commit(world) && !model.goes_on(world)
     })
 }
 
-/// Everything within the bounds, or up to the first history that breaks the promise.
+/// Explores all states within the bounds, stopping at the first history that violates the promise.
 fn walk(fault: Fault, walked: Walked) -> impl Checker<Commits> {
     let began = std::time::Instant::now();
     let found = Commits::new(fault, walked)
@@ -503,7 +511,7 @@ fn so_it_is_where_commits_wait_for_any_of_several() {
     walk(Fault::None, Walked::Quorum).assert_properties();
 }
 
-/// The former leader may lead again where the new one has acknowledged nothing without it.
+/// The former leader may be promoted again if the new leader has acknowledged nothing without it.
 /// Spec: QC-14, QC-22.
 #[test]
 fn so_it_is_after_a_failover_to_the_last_standby() {

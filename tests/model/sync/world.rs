@@ -1,4 +1,4 @@
-//! The cluster that is walked, and the leader's look at it.
+//! The state of the synchronous replication model, including the leader's view of it.
 use std::collections::BTreeMap;
 
 use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
@@ -14,48 +14,51 @@ use super::super::log::Log;
 pub const CLUSTER: &str = "7301";
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// A fault that the promise must not survive.
+/// A mutation that must lead to a violation of P2.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     None,
-    /// A setting that is shown is taken for one that is in force.
+    /// A setting is assumed to be in effect as soon as `SHOW` returns it.
     ShownIsInForce,
-    /// PostgreSQL waits for fewer while an earlier proposal may still arrive.
+    /// PostgreSQL waits for fewer standbys while an earlier proposal may still be committed.
     LateProposal,
-    /// A copy that was made anew keeps its number.
+    /// A rebuilt data directory keeps its copy ID.
     CopyKeepsNumber,
-    /// With quorum commit, whoever of the set answers may lead.
+    /// With quorum commit, any responding member of the set may be promoted.
     AnyVoterLeads,
-    /// With quorum commit, a standby counts though it still streams from a leader that may be suspended.
+    /// With quorum commit, a standby is counted although it still streams from a leader that may
+    /// only be suspended.
     StreamsOn,
-    /// After a failover the former leader is counted on, whatever the new one has acknowledged alone.
+    /// After a failover, the former leader is treated as synchronous regardless of what the new
+    /// leader has acknowledged without it.
     NobodyLooks,
 }
 
-/// The cluster that is walked.
+/// The variant of the model to check.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Walked {
-    /// Commits wait for certain standbys.
+    /// Commits wait for specific standbys.
     On,
     /// Commits wait for any one of the standbys.
     Quorum,
-    /// Strict mode: the leader has taken over from its only standby, and acknowledged one commit before
-    /// that. The other one never held anything.
+    /// Strict mode after a failover. The leader was the only synchronous standby of its
+    /// predecessor, and one commit was acknowledged before the failover. The other standby has
+    /// never received anything.
     TakenOver,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Standby {
-    /// Number of its copy.
+    /// Copy ID of the standby's data directory.
     pub copy: u64,
-    /// Commits that it has flushed.
+    /// Number of commits that the standby has flushed.
     pub flushed: u64,
     pub streams: bool,
-    /// It has parted from the leader once.
+    /// Whether the standby has already disconnected from the leader once.
     pub parted: bool,
 }
 
-/// The leader's last look at everything.
+/// The result of the leader's latest poll.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Look {
     pub names: String,
@@ -66,14 +69,14 @@ pub struct Look {
     pub from_the_start: bool,
 }
 
-/// A new synchronous set, and the version of the one that it replaces.
+/// A new synchronous set, and the version of the set that it replaces.
 pub type Entry = (Option<Sync>, Option<u64>);
 
-/// The node's work on the synchronous set.
+/// The node's current operation on the synchronous set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Work {
     None,
-    /// `synchronous_standby_names` is given this value.
+    /// `synchronous_standby_names` is being set to this value.
     Setting(String),
     Proposing(Entry),
 }
@@ -81,21 +84,21 @@ pub enum Work {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct World {
     pub log: Log<Entry>,
-    /// Commits in the leader's WAL, and those that were acknowledged.
+    /// Number of commits in the leader's WAL, and number of acknowledged commits.
     pub wal: u64,
     pub acknowledged: u64,
-    /// `synchronous_standby_names`, as it is shown.
+    /// `synchronous_standby_names` as returned by `SHOW`.
     pub names: String,
-    /// The checkpointer has read that commits wait.
+    /// Whether the checkpointer has applied the setting that makes commits wait.
     pub waits: bool,
-    /// The names that were set before the leader had acknowledged anything.
+    /// The names that were set before the leader acknowledged any commit.
     pub first_names: Option<String>,
     pub standbys: [Standby; 2],
     pub look: Look,
     pub work: Work,
-    /// The node's own knowledge that no proposal can be on its way.
+    /// Whether the node knows that no proposal can be in flight.
     pub settled: bool,
-    /// Proposals on their way.
+    /// Proposals in flight.
     pub proposed: Vec<Entry>,
 }
 
@@ -103,22 +106,22 @@ pub struct World {
 pub enum Action {
     Write,
     Flush(usize),
-    /// One standby loses its leader, once.
+    /// The first standby disconnects from the leader. This happens at most once.
     Part,
     Connect,
-    /// The other standby is back.
+    /// The other standby reconnects.
     ConnectOther,
-    /// Its copy is made anew, from an old backup.
+    /// The first standby is rebuilt from an old backup.
     CopyAnew,
     CheckpointerReads,
     Look,
-    /// The node is given the situation.
+    /// The node receives the current situation.
     Decide,
-    /// The setting is taken one step further.
+    /// The setting change advances by one step.
     Set,
-    /// The oldest proposal arrives.
+    /// The oldest proposal is committed.
     Commit,
-    /// The node waits no longer for its proposal.
+    /// The node stops waiting for its proposal.
     GiveUp,
 }
 
@@ -171,7 +174,7 @@ pub fn standby_facts(at: usize, standby: &Standby) -> Facts {
 }
 
 impl Look {
-    /// The leader's own facts, as the monitoring query has them.
+    /// Returns the leader's facts as the monitoring query would report them.
     pub fn leader(&self) -> Facts {
         let (_, waited) = sync_standby_names::read(&self.names).unwrap_or_default();
         let row = |(at, standby): (usize, &Standby)| Walsender {
