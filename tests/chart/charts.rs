@@ -1,7 +1,7 @@
-//! Charts: what is refused and how it is said, and that drawings and the command line are true.
+//! Tests chart validation and its error messages, the generated diagrams, and the command line.
 //!
-//! The refusals are tried one by one, each on a sound chart that was broken in one place. How
-//! charts are walked is the matter of `tests/chart/walker.rs`.
+//! Each validation test breaks a valid chart in one place. Stepping through charts is covered by
+//! the walker tests.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use surus::pure::chart::{Chart, Edge, Trigger, draw};
 use surus::pure::flow::BUILT_IN;
 use surus::pure::flow::any::cause_sentence;
 
-/// A sound chart that the refusal tests break in one place each.
+/// Returns a valid chart that each validation test breaks in one place.
 fn sound() -> Value {
     json!({
         "id": "door", "description": "A door.", "initial": "inside",
@@ -40,7 +40,8 @@ fn sound() -> Value {
     })
 }
 
-/// The sound chart with the value at this JSON pointer replaced, or removed by `null`.
+/// Returns the valid chart with the value at this JSON pointer replaced, or removed if `value` is
+/// `null`.
 fn broken(pointer: &str, value: Value) -> String {
     let mut chart = sound();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer has a slash");
@@ -304,7 +305,7 @@ fn the_readme_of_the_charts_is_current() {
     assert!(found == text, "statecharts/README.md is stale: run UPDATE=1 cargo test --test chart");
 }
 
-/// Tables, replays and hovers print a sentence after its name: it stays on one line.
+/// Tables, replays and tooltips print each description after its name, so it must fit on one line.
 #[test]
 fn sentences_of_built_in_charts_are_short() {
     for (name, json) in BUILT_IN {
@@ -316,7 +317,7 @@ fn sentences_of_built_in_charts_are_short() {
     }
 }
 
-/// The states that a machine may come to before any of this work has ended well.
+/// Returns the states that are reachable without any of these activities completing successfully.
 fn reached_without(chart: &Chart, work: &[&str]) -> BTreeSet<usize> {
     let is_end = |edge: &&Edge| {
         let activity = chart.states[edge.source].activity.map(|at| &*chart.activities[at]);
@@ -333,7 +334,8 @@ fn reached_without(chart: &Chart, work: &[&str]) -> BTreeSet<usize> {
     reached
 }
 
-/// A flow, the work that has to end well first, and the work or the end that may only follow it.
+/// Ordering constraints: a flow, the activities of which one must succeed first, and the activity
+/// or final state that may only follow.
 const ORDER: &[(&str, &[&str], &str)] = &[
     ("bootstrap", &["seal_cluster"], "bootstrapped"),
     ("bootstrap", &["stop_failed"], "set_aside"),
@@ -362,8 +364,8 @@ const ORDER: &[(&str, &[&str], &str)] = &[
     ("switchover", &["stop_postgres"], "disarm_guard"),
 ];
 
-/// A failure or a delay that led past one of these would make a second writer, lose commits, or take a half-made
-/// cluster for a whole one. Promises P1 to P4.
+/// A failure or timeout that bypassed one of these steps could create a second writer, lose
+/// commits, or treat a partially created cluster as complete. Promises P1 to P4.
 #[test]
 fn no_failure_leads_past_the_work_that_a_promise_needs() {
     for (flow, first, then) in ORDER {
@@ -379,7 +381,8 @@ fn no_failure_leads_past_the_work_that_a_promise_needs() {
     }
 }
 
-/// A record's cause is explained by what it names, whatever a program's error says after it.
+/// A record's cause is explained by the name that it starts with, regardless of any error output
+/// that follows.
 #[test]
 fn causes_are_explained_by_what_they_name() {
     let named = |cause| cause_sentence("rejoin", cause).map(|(name, _)| name);
@@ -390,9 +393,10 @@ fn causes_are_explained_by_what_they_name() {
     assert_eq!(named("start"), None);
 }
 
-/// `run_…_flow` names a flow; a chart that runs one which does not exist would wait for nobody.
-/// Child flows that a chart starts under a second name, because what they are told differs: a
-/// recovery restarts what crashed; the rest are demotions, told why and how fast.
+/// Child flows that a chart starts under an alias because their input differs. A recovery restarts
+/// a crashed server, and the other aliases are demotions with different reasons and speeds.
+///
+/// An activity named `run_…_flow` must refer to an existing flow, or the chart would wait forever.
 const OTHER_INPUTS: &[(&str, &str)] = &[
     ("recovery", "restart"),
     ("release", "demote"),

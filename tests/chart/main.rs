@@ -1,3 +1,3 @@
-//! Statecharts in general: the refusals of a chart with a hole, the drawings, and the walker.
+//! General statechart tests: validation of incomplete charts, diagrams, and the walker.
 mod charts;
 mod walker;

@@ -1,14 +1,14 @@
-//! The walker, on random charts, against a second and slower reading of the same rules.
+//! Compares the walker on random charts with a slower reference implementation of the same rules.
 //!
-//! A walk must take the edges that the rules name, do their actions in order, cross borders in
-//! order (left from inside out, entered from outside in) and come to rest in a leaf.
+//! A step must take the transitions that the rules select, run their actions in order, exit states
+//! from the inside out, enter states from the outside in, and end in a leaf state.
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use serde_json::{Value, json};
 use surus::pure::chart::step::{self, Crossing, Interpreter};
 use surus::pure::chart::{Chart, Trigger};
 
-/// Answers guards from bits and remembers the order of what it was asked to do.
+/// An interpreter that evaluates guards from a bit mask and records the actions in order.
 #[derive(Clone, Default)]
 struct Bits {
     bits: u64,
@@ -25,10 +25,10 @@ impl Interpreter for Bits {
     }
 }
 
-/// An edge of a random chart: guard and target by number, and whether it acts.
+/// A transition of a random chart: guard number, target number, and whether it has an action.
 type RandomEdge = (u8, u8, bool);
 
-/// A random state: parent by number, what kind it is, edges.
+/// A random state: parent number, kind and transitions.
 #[derive(Clone, Debug)]
 struct RandomState {
     parent: u8,
@@ -53,11 +53,12 @@ fn random_state() -> impl Strategy<Value = RandomState> {
     })
 }
 
-/// Writes the chart down as JSON; compound states are those that got children.
+/// Builds the chart as JSON. States that have children become compound states.
 fn random_chart(states: &[RandomState]) -> Value {
     let draft = Draft { states };
     let mut rows: Vec<Value> = (0..states.len()).map(|at| draft.row(at)).collect();
-    // Children come after their parents, so whole rows can be moved into them from the back.
+    // Children come after their parents, so iterating backward moves each complete state into its
+    // parent.
     let mut top = serde_json::Map::new();
     let mut first = None;
     for at in (0..states.len()).rev() {
@@ -77,7 +78,7 @@ fn name(at: usize) -> String {
     format!("state_{}", char::from(b'a' + at as u8))
 }
 
-/// Random states on their way to JSON.
+/// Converts random states to JSON.
 struct Draft<'a> {
     states: &'a [RandomState],
 }
@@ -87,7 +88,7 @@ impl Draft<'_> {
         (usize::from(self.states[at].parent) % (at + 1)).checked_sub(1)
     }
 
-    /// The full path of a state, any number taken around.
+    /// Returns the full path of a state. The index wraps around.
     fn path(&self, at: usize) -> String {
         let upwards = std::iter::successors(Some(at % self.states.len()), |&at| self.parent(at));
         let mut names: Vec<_> = upwards.map(name).collect();
@@ -131,10 +132,10 @@ impl Draft<'_> {
         for (event, edges) in &self.states[at].events {
             let event = format!("event_{}", char::from(b'a' + event));
             let mut edges = edges.clone();
-            edges.dedup_by_key(|edge| edge.0); // a guard twice would shadow itself
+            edges.dedup_by_key(|edge| edge.0); // a repeated guard would shadow itself
             row["on"][event] = edges.iter().map(|it| self.edge(it, true)).collect();
         }
-        // Without these most random charts would be islands.
+        // Without these transitions, most random charts would have unreachable states.
         row["on"]["next"] = json!(self.path(at + 1));
         let stay = json!({"guard": "guard_a", "actions": ["act_a"]});
         row["on"]["skip"] = json!([stay, self.path(at + 2)]);
@@ -142,7 +143,8 @@ impl Draft<'_> {
     }
 }
 
-/// The rules once more, told slowly: all candidates are listed and sorted, then the first is taken.
+/// The reference implementation: lists all candidate transitions, sorts them, and returns the
+/// first.
 fn expected(chart: &Chart, from: usize, trigger: Trigger, bits: &Bits) -> Option<usize> {
     let mut candidates: Vec<(usize, usize)> = vec![];
     for (place, edge) in chart.edges.iter().enumerate() {
@@ -201,7 +203,7 @@ fn obeys_the_rules(chart: &Chart, bits: u64, choices: &[u8]) -> Result<(), TestC
     Ok(())
 }
 
-/// Borders are crossed in order: one is left from inside out and entered from outside in.
+/// Checks that states are exited from the inside out and entered from the outside in.
 fn cross(inside: &mut Vec<usize>, trace: &[Crossing], chart: &Chart) -> Result<(), TestCaseError> {
     for crossing in trace {
         match *crossing {
@@ -230,7 +232,7 @@ proptest! {
     }
 }
 
-/// The property above would hold if all random charts were refused.
+/// The property above would hold trivially if all random charts were rejected.
 #[test]
 fn random_charts_are_sound_often_enough() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
