@@ -1,14 +1,16 @@
-//! `surus barman` against a small recorded pg-backup-api: what it asks for and how it ends. The real one
-//! is on none of the registries that tests install from (only in its makers' own repositories and as
-//! source), so it does not take part here. Its version 2.2.0 was tried by hand beside Barman 3.4: a recovery
-//! was asked for, waited for and brought a cluster (0), an unknown server was answered by 404 (2), a
-//! recovery that Barman could not do ended `FAILED` (1), a switch that Barman 3.4 does not know too (2).
+//! Tests the requests and exit codes of `surus barman` against a small fake pg-backup-api.
+//!
+//! The real pg-backup-api is not used, because it is available only from its vendor's repositories
+//! and as source. Version 2.2.0 was tested manually with Barman 3.4, with these exit codes: a
+//! successful recovery returned 0, an unknown server (404) returned 2, a recovery that ended as
+//! `FAILED` returned 1, and a configuration switch that Barman 3.4 does not support returned 2.
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
-/// Answers one request after another with these statuses and bodies; what was asked comes back.
+/// Starts a server that responds to successive requests with these statuses and bodies. Returns its
+/// URL and a receiver of the requests.
 fn api(answers: Vec<(u16, &'static str)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));

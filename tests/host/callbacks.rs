@@ -1,4 +1,4 @@
-//! The operator's callbacks, as programs.
+//! Tests the operator's callbacks as real child processes.
 use std::time::Duration;
 
 use surus::host::postgres::process::callback::{Action, Call, Callbacks};
@@ -25,14 +25,15 @@ async fn a_newer_callback_kills_the_older_but_not_a_reload() {
     callbacks.call(&call(Action::OnRoleChange, "promoted"));
     let said = line_of(&dir.path().join("on_role_change.said")).await;
     assert_eq!(said, "on_role_change primary demo");
-    // It has been killed; its process may take a moment to end.
+    // The older callback has been killed, but its process may take a moment to exit.
     until(|| !alive(&older)).await;
     assert!(alive(&reload));
     drop(callbacks);
     until(|| !alive(&reload)).await;
 }
 
-/// A daemon that a script starts, or its delayed work, is no part of the script: Patroni leaves it.
+/// A daemon or delayed job that a script starts is not part of the script. Patroni leaves it
+/// running.
 #[tokio::test]
 async fn a_callbacks_background_outlives_it_and_may_speak() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -49,7 +50,7 @@ async fn a_callbacks_background_outlives_it_and_may_speak() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     drop(callbacks);
     until(|| note("later").exists()).await;
-    // A later life of the daemon must not take it for a copy that was left behind.
+    // A later run of the daemon must not mistake the process for an orphaned base backup.
     assert!(!text(&note("later")).contains("SURUS_OPERATION"));
 }
 
@@ -58,7 +59,8 @@ fn call(command: &str) -> Call<'_> {
     Call { action, command, role, scope, epoch: 1, leader: "n1", waits: false }
 }
 
-/// A script that moves an address is not ended halfway, and one that is out of date does not run.
+/// A script that moves an IP address must not be killed midway, and an outdated callback is
+/// skipped.
 /// Spec: HK-2.
 #[tokio::test]
 async fn callbacks_that_wait_run_one_after_the_other() {
@@ -78,7 +80,7 @@ async fn callbacks_that_wait_run_one_after_the_other() {
     until(|| said().lines().count() == 6).await;
     let wanted = "on_start 1 n1\ndone\non_stop 3 n1\ndone\non_role_change 4 n1\ndone\n";
     assert_eq!(said(), wanted);
-    // The last one is over by then: the next has none to wait for.
+    // The last callback has finished by then, so the next one starts without waiting.
     tokio::time::sleep(Duration::from_millis(300)).await;
     callbacks.call(&Call { action: Action::OnStop, epoch: 5, waits: true, ..call(&command) });
     until(|| said() == format!("{wanted}on_stop 5 n1\ndone\n")).await;

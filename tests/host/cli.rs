@@ -1,4 +1,4 @@
-//! `surus sim`, `replay` and `what-if` as a person runs them: exit codes and sentences.
+//! Tests the exit codes and messages of `surus sim`, `replay` and `what-if` as a user runs them.
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -53,7 +53,7 @@ fn a_seed_is_run_recorded_and_replayed() {
     assert_eq!((said.code, said.out.contains("transitions are the same; then:")), (1, true));
 }
 
-/// Credentials never go unencrypted where the operator relies on TLS.
+/// Credentials are never sent unencrypted when the operator relies on TLS.
 /// Spec: SEC-28, SW-13.
 #[test]
 fn an_https_address_is_never_asked_in_plain_text() {
@@ -64,7 +64,7 @@ fn an_https_address_is_never_asked_in_plain_text() {
     assert!(!said.err.contains("http://"), "{}{}", said.out, said.err);
 }
 
-/// In an emergency the shorter command is tried first.
+/// In an emergency, operators try the shorter command first.
 /// Spec: CON-18.
 #[test]
 fn doctor_needs_no_ctl_before_it() {
@@ -74,7 +74,8 @@ fn doctor_needs_no_ctl_before_it() {
     assert!(said.out.starts_with("UNKNOWN: "), "{}{}", said.out, said.err);
 }
 
-/// After a move from Patroni links of these names stand where scripts, units and replica methods call them.
+/// After a migration from Patroni, scripts, systemd units and replica methods call Surus through
+/// symlinks with these names.
 #[test]
 fn links_of_patronis_names_take_the_arguments_of_its_programs() {
     for (name, word, told) in [
@@ -92,7 +93,7 @@ fn links_of_patronis_names_take_the_arguments_of_its_programs() {
     }
 }
 
-/// The operator's own file has only the way to the cluster.
+/// The operator's configuration file contains only connection settings.
 #[test]
 fn ctl_needs_no_whole_configuration() {
     let dir = place();
@@ -104,7 +105,8 @@ fn ctl_needs_no_whole_configuration() {
     assert!(said.err.contains("ctl.yaml:1: scope: must be text"), "{}{}", said.out, said.err);
 }
 
-/// systemd gives it to the service by `LoadCredential=`, and tells the directory in a variable.
+/// systemd passes the credential with `LoadCredential=` and sets an environment variable to its
+/// directory.
 #[test]
 fn a_password_is_read_from_a_credential_of_the_service() {
     let dir = place();
@@ -125,7 +127,7 @@ fn a_password_is_read_from_a_credential_of_the_service() {
     assert_eq!((code(&given), code(dir.path())), (Some(0), Some(1)));
 }
 
-/// `surus validate … | grep -q` ended with a core dump, and a playbook with it.
+/// `surus validate … | grep -q` must not dump core, which would also fail a playbook.
 #[test]
 fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
     let dir = place();
@@ -137,7 +139,7 @@ fn a_reader_that_has_enough_ends_no_command_by_a_panic() {
     assert_eq!(command.status().expect("it runs").code(), Some(1));
 }
 
-/// It advised to stop the PostgreSQL that the file is of.
+/// The message must not only advise stopping the listener, which may be this node's PostgreSQL.
 #[test]
 fn a_port_of_the_node_itself_is_not_to_be_freed() {
     let dir = place();
@@ -156,7 +158,7 @@ fn a_port_of_the_node_itself_is_not_to_be_freed() {
     assert!(!said.contains("is in use"), "{said}");
 }
 
-/// The next start would wait for its end.
+/// Otherwise the next start would wait for this process to exit.
 #[test]
 fn a_daemon_that_cannot_run_ends_though_its_log_is_not_read() {
     let dir = place();
@@ -221,8 +223,8 @@ fn what_cannot_be_read_ends_with_2_and_a_sentence() {
     }
 }
 
-/// Root's home is closed to PostgreSQL's account, and services may have no HOME at all: a file that is
-/// complete for Patroni did not start.
+/// PostgreSQL's OS user cannot access root's home directory, and a service may have no HOME at all.
+/// A configuration that is complete for Patroni must still start.
 #[test]
 fn the_password_file_lies_in_the_home_of_postgresqls_account() {
     let dir = place();

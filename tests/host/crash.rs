@@ -1,6 +1,7 @@
-//! Nothing acknowledged is lost: under kill -9, under a power cut, and when files rot.
+//! Checks that no acknowledged write is lost under kill -9, power loss or file corruption.
 //!
-//! The writers are this test binary, started again with a variable that says where to write.
+//! Each writer is this test binary, re-executed with an environment variable that names the
+//! directory to write to.
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -21,7 +22,8 @@ const ROLE: &str = "SURUS_CRASH_WRITER";
 const WRITES: &str = "SURUS_CRASH_WRITES";
 const AT_ONCE: &str = "SURUS_CRASH_AT_ONCE";
 
-/// Not a test by itself: the child that writes until it is killed, or so many times.
+/// Not a real test: the child process that writes until it is killed or has made the requested
+/// number of writes.
 #[test]
 fn writer() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
@@ -47,10 +49,11 @@ fn write_on(home: &Path, writes: u64) -> io::Result<()> {
             return Err(error);
         }
         journal.append("node", next, &json!({ "n": next }))?;
-        // Straight to the pipe: libtest would keep what println! says.
+        // Write directly to the pipe, because libtest captures the output of println!.
         io::stderr().write_all(format!("{next}\n").as_bytes()).expect("the parent listens");
     }
-    // They are not closed: sled panics where its last flush fails, and all is acknowledged.
+    // Do not close the stores. sled panics if its final flush fails, and every write is already
+    // acknowledged.
     std::mem::forget((log, journal));
     Ok(())
 }
@@ -81,7 +84,7 @@ fn start_writer_with(home: &Path, variables: &[(&str, PathBuf)]) -> (Child, Pipe
     (child, acknowledged)
 }
 
-/// Everything acknowledged up to the end of the pipe; at least `count` lines.
+/// Reads up to `count` acknowledgments, or until the pipe closes, and returns the last one.
 fn read_numbers(from: &mut impl BufRead, count: usize) -> u64 {
     let mut last = 0;
     for line in from.lines().map_while(Result::ok).take(count) {
@@ -90,7 +93,7 @@ fn read_numbers(from: &mut impl BufRead, count: usize) -> u64 {
     last
 }
 
-/// Both stores hold everything up to `acknowledged`, and at most one write more.
+/// Checks that both stores contain every write up to `acknowledged` and at most one more.
 fn check(home: &Path, acknowledged: u64) {
     let (_, loaded) = SledLog::open(&home.join("log")).expect("the log opens");
     let last = loaded.entries.last().expect("it has entries").0;
@@ -120,22 +123,23 @@ fn kill_9_loses_nothing_acknowledged() {
     }
 }
 
-/// Each call that changes the stores is the writer's last, fails, or finds the disk full; and each file that is opened
-/// finds no descriptor left.
+/// Injects a fault at each system call that modifies the stores: the writer dies, the call fails,
+/// or the disk is full. Each open call is also made to fail for lack of file descriptors.
 /// Promise P6.
 #[test]
 fn a_refused_call_loses_nothing_acknowledged() {
     every_call_is_refused(0);
 }
 
-/// Opened again, the stores are mended and their snapshots written.
+/// When the stores are reopened, they are repaired and their snapshots are written.
 /// Promise P6.
 #[test]
 fn a_call_refused_at_the_next_start_loses_nothing() {
     every_call_is_refused(2);
 }
 
-/// Not a test by itself: the child that writes to both stores at once until one of them fails, as the daemon does.
+/// Not a real test: the child process that writes to both stores concurrently, as the daemon does,
+/// until one of them fails.
 #[test]
 fn writer_at_once() {
     let Some(home) = std::env::var_os(AT_ONCE).map(PathBuf::from) else { return };
@@ -149,7 +153,7 @@ fn writer_at_once() {
     while_it_works(|next| journal.append("node", next, &json!({ "n": next })));
 }
 
-/// Ends the process with the first error.
+/// Writes repeatedly and exits the process at the first error.
 fn while_it_works(mut write: impl FnMut(u64) -> io::Result<()>) {
     for next in 1.. {
         if write(next).is_err() {
@@ -158,8 +162,8 @@ fn while_it_works(mut write: impl FnMut(u64) -> io::Result<()>) {
     }
 }
 
-/// The daemon hung as it stopped, with a write that had failed: the other store wanted to write just then, and both
-/// waited for one lock.
+/// If one store's write fails while the other store is about to write, both could wait for the same
+/// lock and the daemon would hang during shutdown.
 /// Promise P6.
 #[test]
 fn a_failed_write_ends_while_the_other_store_writes() {
@@ -182,8 +186,8 @@ fn a_failed_write_ends_while_the_other_store_writes() {
     }
 }
 
-/// What a killed process wrote may be in the kernel alone. A vote that is read there, acted on and then lost with the
-/// power would be given twice.
+/// Data written by a killed process may exist only in the page cache. If a vote were read from
+/// there, acted on, and then lost in a power failure, the node could vote twice.
 /// Promise P6.
 #[test]
 fn what_an_earlier_life_wrote_is_flushed_before_it_is_read() {
@@ -197,8 +201,8 @@ fn what_an_earlier_life_wrote_is_flushed_before_it_is_read() {
     assert_eq!(disk.refused(), format!("fdatasync {}", home.join("log/db").display()));
 }
 
-/// What a writer that writes so many times to new stores changes there, in its order: each call with the path below
-/// its directory.
+/// Returns, in order, the system calls with which a writer modifies new stores during `writes`
+/// writes. Paths are relative to the writer's directory.
 fn calls_of_writes(writes: &str) -> Vec<String> {
     let place = TempDir::new().expect("a directory");
     let home = place.path().join("home");
@@ -209,12 +213,12 @@ fn calls_of_writes(writes: &str) -> Vec<String> {
     calls.iter().map(|call| call.replace(text(&home), "")).collect()
 }
 
-/// A power cut would take the whole log with the name of its directory or of a file, or with the count of its writes,
-/// and with it the first vote.
+/// If a directory entry or the write counter were not durable, a power failure could lose the
+/// entire log and with it the first vote.
 #[test]
 fn a_new_log_is_flushed_with_its_names_and_its_count() {
     let calls = calls_of_writes("1");
-    // The journal is made when the log is there.
+    // The journal is created after the log.
     let end = calls.iter().position(|call| call == "mkdir /journal").expect("it is made");
     let last = |wanted: &str| calls[..end].iter().rposition(|call| call == wanted);
     assert!(last("fsync ").is_some(), "{calls:?}");
@@ -223,7 +227,8 @@ fn a_new_log_is_flushed_with_its_names_and_its_count() {
     assert!(flushed.is_some() && flushed < last("fsync /log"), "{calls:?}");
 }
 
-/// A power cut would take a vote that others have counted; or the log would seem damaged, as its count is ahead of it.
+/// Otherwise a power failure could lose a vote that other nodes have counted, or the log would
+/// appear corrupt because its counter is ahead of its data.
 /// Promise P6.
 #[test]
 fn each_write_is_flushed_before_it_is_counted() {
@@ -240,7 +245,8 @@ fn each_write_is_flushed_before_it_is_counted() {
     }
 }
 
-/// The last write acknowledged by a writer that is to write so many times; 0: none was.
+/// Runs a writer for `writes` writes and returns its last acknowledged write, or 0 if there was
+/// none.
 fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u64 {
     let variables = [disk, &[(WRITES, PathBuf::from(writes.to_string()))]].concat();
     let (mut child, mut pipe) = start_writer_with(home, &variables);
@@ -249,7 +255,8 @@ fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u6
     acknowledged
 }
 
-/// `earlier`: number of writes of a writer before.
+/// Injects a fault at every system call in turn. `earlier` is the number of writes made by a
+/// previous writer.
 fn every_call_is_refused(earlier: u64) {
     let place = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(place.path());
@@ -265,9 +272,11 @@ fn every_call_is_refused(earlier: u64) {
     }
 }
 
-/// False when the writer had ended before it came to that call.
+/// Injects a fault at call number `at`. Returns false if the writer exited before it reached that
+/// call.
 fn one_is_refused(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Path, u64)) -> bool {
-    // In memory: some hundred writers flush their files, and a busy disk takes its time for each.
+    // Use tmpfs, because several hundred writers flush their files and each flush is slow on a busy
+    // disk.
     let home = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
     run("cp", &["-a", text(&before.join(".")), text(home.path())]).expect("it copies");
     disk.refuse(at, how);
@@ -294,11 +303,13 @@ fn a_power_cut_loses_nothing_acknowledged() {
     for round in 0..6 {
         let stores = disk.mount.join(format!("round{round}"));
         fs::create_dir(&stores).expect("a directory can be made");
-        // The parent's directory entry is the daemon's administrator's business, not the store's.
+        // The administrator, not the store, is responsible for making the parent directory entry
+        // durable.
         run("sync", &["-f", text(&disk.mount)]).expect("it syncs");
         let (mut child, mut pipe) = start_writer(&stores);
         let first = read_numbers(&mut pipe, 5 + round * 20);
-        // The writer is frozen, then the disk as it is: no sync, no unmount, dirty pages lost.
+        // Freeze the writer and then copy the disk image without a sync or unmount, so that dirty
+        // pages are lost.
         rustix::process::kill_process(pid(&child), rustix::process::Signal::STOP).expect("stops");
         std::thread::sleep(Duration::from_millis(20));
         let after = home.path().join(format!("after{round}"));
@@ -314,14 +325,15 @@ fn a_power_cut_loses_nothing_acknowledged() {
     }
 }
 
-/// The certificate of the REST interface is such a file, as clients trust it by its content, and the scheduled restart.
+/// Such files include the REST API certificate, which clients trust by its content, and the
+/// scheduled restart.
 #[test]
 fn a_file_written_for_good_outlives_a_power_cut() {
     let home = TempDir::new().expect("a directory");
     let Some(disk) = disk_with_power(home.path()) else { return };
     let file = disk.mount.join("rest.pem");
     private_file::write_for_good(&file, "trusted").expect("written");
-    // An operator orders it once.
+    // An operator schedules the restart only once.
     let restart = json!({ "schedule": "2030-01-01T00:00:00+00:00" });
     ScheduledRestart::load(&disk.mount).set(restart.clone());
     disk.cut_power().expect("it has power");

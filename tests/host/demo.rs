@@ -1,6 +1,6 @@
-//! `surus demo` from the outside, with a shell script in place of the daemon and of PostgreSQL.
+//! Black-box test of `surus demo`, with shell scripts in place of the daemon and PostgreSQL.
 //!
-//! One test, because a signal that ends a demo ends every demo of this process.
+//! There is only one test, because the signal that stops one demo stops every demo in this process.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use surus::demo::{DemoArgs, run_with};
 
-/// Far from the ports of the other tests and of a real demo.
+/// A base port far from the ports of the other tests and of a real demo.
 const BASE_PORT: u16 = 28740;
 
 struct Stage {
-    /// Open to all: as root, PostgreSQL's user has to get in.
+    /// A world-accessible directory, because PostgreSQL's OS user needs access when the test runs
+    /// as root.
     root: tempfile::TempDir,
 }
 
@@ -52,7 +53,7 @@ impl Stage {
         std::thread::spawn(move || run_with(args, program).map_err(|error| format!("{error:#}")))
     }
 
-    /// Process ids that the node's daemon has had so far.
+    /// Returns the PIDs that the node's daemon has had so far.
     fn pids(&self, node: &str) -> Vec<i32> {
         let log = fs::read_to_string(self.dir().join(node).join("surus.log")).unwrap_or_default();
         let words = log.lines().filter_map(|line| line.strip_prefix("started "));
@@ -142,7 +143,8 @@ fn refusals_leave_nothing(stage: &Stage) {
     assert!(foreign.join("initdb").exists());
 }
 
-/// The same ports, passwords and files; more nodes are welcome, fewer are not.
+/// Checks that a resumed demo keeps its ports, passwords and files. Nodes can be added but not
+/// removed.
 fn resumed(stage: &Stage) {
     let config = || fs::read_to_string(stage.dir().join("n1/surus.yml")).expect("it is there");
     let before = config();

@@ -22,7 +22,7 @@ use crate::ports::free_ports;
 
 const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
-/// Kinds of frames.
+/// Frame types.
 const HELLO: u8 = 1;
 const RAFT: u8 = 5;
 const PEER: u8 = 6;
@@ -57,7 +57,7 @@ impl StateDir {
         self.0.path().join(name)
     }
 
-    /// Returns the dump that the release printed for this directory.
+    /// Returns the dump that the old release printed for this directory.
     fn dump(&self) -> Value {
         read_json(&self.path("dump.json"))
     }

@@ -1,4 +1,4 @@
-//! Surus as the first process of a container, in a PID namespace.
+//! Tests Surus as PID 1 of a container, in a PID namespace.
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use crate::namespaces::or_skipped;
 use crate::ports::free_ports;
 
-/// Longest wait for what takes milliseconds on an idle machine.
+/// Timeout for steps that take milliseconds on an idle machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
 fn children(pid: u32) -> Vec<u32> {
@@ -21,7 +21,7 @@ fn is_zombie(pid: u32) -> bool {
     stat.rsplit_once(") ").is_some_and(|(_, after)| after.starts_with('Z'))
 }
 
-/// Waits until so many of its children are zombies.
+/// Waits until exactly `count` children of the process are zombies.
 fn has_zombies(pid: u32, count: usize) -> bool {
     let begun = Instant::now();
     let zombies = || children(pid).into_iter().filter(|pid| is_zombie(*pid)).count();
@@ -31,7 +31,7 @@ fn has_zombies(pid: u32, count: usize) -> bool {
     zombies() == count
 }
 
-/// The child of `pid`, once there is one.
+/// Waits for the process to have a child and returns the child's PID.
 fn child(pid: u32) -> Option<u32> {
     let begun = Instant::now();
     while begun.elapsed() < LIMIT {
@@ -55,7 +55,7 @@ fn ended(mut container: Child) -> Option<i32> {
     None
 }
 
-/// A process table that fills up ends in a server that cannot fork.
+/// If zombies fill the process table, the server can no longer fork.
 #[test]
 fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -76,19 +76,19 @@ fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
         Ok((container, first))
     });
     let Some((container, first)) = or_skipped(container, "no containers here") else { return };
-    // It keeps signals for its child from before that begins.
+    // PID 1 starts holding signals for its child before the child starts.
     assert!(child(first).is_some(), "it starts no daemon");
     let tell = |pid: u32, signal| {
         let pid = rustix::process::Pid::from_raw(pid as i32).expect("a pid");
         rustix::process::kill_process(pid, signal).expect("told");
     };
-    // Those that end while it stands still have one signal between them.
+    // Children that exit while PID 1 is stopped produce only one SIGCHLD in total.
     tell(first, Signal::STOP);
     let orphans = "sleep 0.1 & sleep 0.1 & sleep 0.1 & exit";
     let orphans = ["--target", &first.to_string(), "--pid", "sh", "-c", orphans];
     assert!(Command::new("nsenter").args(orphans).status().expect("it runs").success());
     assert!(has_zombies(first, 3), "they have ended");
-    // `unshare` may stand still as well.
+    // `unshare` may be stopped too.
     for pid in [first, container.id()] {
         tell(pid, Signal::CONT);
     }
@@ -97,7 +97,7 @@ fn the_first_process_of_a_container_leaves_no_zombies_and_hands_signals_on() {
     assert_eq!(ended(container), Some(0));
 }
 
-/// Groups from outside of the namespace have the number 0 there.
+/// Inside the namespace, process groups from outside it have the ID 0.
 #[test]
 fn leftovers_are_killed_in_a_pid_namespace_of_its_own() {
     let test = "program::leftovers_of_an_earlier_life_are_killed_with_their_group";

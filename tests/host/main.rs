@@ -1,6 +1,8 @@
-//! The daemon's parts and the commands, without whole clusters: stores, peers, guard, REST, programs.
+//! Tests the daemon's components and the commands without complete clusters: stores, peers, guard,
+//! REST API and external commands.
 //!
-//! The guard's tests need PostgreSQL's programs; they say so and pass where none are installed.
+//! The guard tests need the PostgreSQL binaries. If they are not installed, those tests print a
+//! notice and pass.
 #[path = "../common/authority.rs"]
 mod authority;
 mod barman;

@@ -1,4 +1,5 @@
-//! Programs that the daemon starts die with their purpose; leftovers of an earlier life are found.
+//! Tests that external commands started by the daemon are killed when they are no longer needed,
+//! and that orphans of an earlier daemon run are found.
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -18,7 +19,7 @@ pub fn text(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-/// Waits until the file has a line, and answers it.
+/// Waits until the file contains a complete line and returns it.
 pub async fn line_of(path: &Path) -> String {
     until(|| text(path).ends_with('\n')).await;
     text(path).trim().to_owned()
@@ -33,7 +34,8 @@ pub async fn until(done: impl Fn() -> bool) {
 }
 
 pub fn alive(pid: &str) -> bool {
-    // A zombie has an empty command line, and so has, for a moment, who becomes another program.
+    // A zombie has an empty command line. So does, briefly, a process that is executing another
+    // program.
     !std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty()
 }
 
@@ -54,7 +56,8 @@ async fn output_and_exit_code_are_in_the_sentence() {
     assert_eq!(killed.expect("an answer").code, -9);
 }
 
-/// Who signals the daemon's group, to have it read its file again or end, means no program at work.
+/// A signal sent to the daemon's process group to reload or stop it is not meant for a running
+/// command.
 #[tokio::test]
 async fn a_program_is_in_another_group_than_the_daemon() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -92,7 +95,8 @@ async fn the_environment_is_marked_and_has_no_configuration() {
     assert!(output.stdout.contains("LANGUAGE=en\n"), "secrets are found by English labels");
 }
 
-/// Every replica was refused with it. Source: fly-apps/postgres-ha#94, patroni/patroni#1489.
+/// An inherited PGPASSWORD would make every replica fail to authenticate. Source:
+/// fly-apps/postgres-ha#94, patroni/patroni#1489.
 #[tokio::test]
 async fn a_login_of_the_environment_gives_way_to_a_password_file() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -128,7 +132,7 @@ async fn descendants_do_not_outlive_an_ended_program() {
     until(|| !alive(&pid)).await;
 }
 
-/// A script may leave a service behind that goes on logging.
+/// A script may start a background service that keeps writing to its output.
 #[tokio::test]
 async fn a_talkative_background_does_not_keep_its_starter() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -144,7 +148,7 @@ async fn a_timeout_kills_and_says_so() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let note = dir.path().join("pid");
     let script = format!("echo $$ > {}; echo working; sleep 300", note.display());
-    let limit = Duration::from_secs(4); // the shell has to begin
+    let limit = Duration::from_secs(4); // allows time for the shell to start
     let error = shell(&script, dir.path()).timeout(limit).run().await.expect_err("too slow");
     assert!(error.says("4s") && error.says("working"), "{error}");
     let pid = line_of(&note).await;
@@ -175,11 +179,11 @@ async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
     assert!(killed.expect("killed") >= 3);
     left.wait().expect("reaped");
     assert!(!pids.split(' ').any(alive));
-    until(|| alive(&own_pid)).await; // what this life started goes on
+    until(|| alive(&own_pid)).await; // commands of this run keep running
     own.abort();
 }
 
-/// Not a test of its own: the daemon that the next test kills.
+/// Not a real test: the fake daemon that the next test kills.
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(dir) = std::env::var_os("DAEMON_DIR") else { return };
@@ -205,7 +209,7 @@ async fn a_program_dies_with_a_killed_daemon() {
     until(|| !alive(&pid)).await;
 }
 
-/// Of equals the one that PATH names first, as a shell has it.
+/// Among equal versions, the first in PATH is chosen, as in a shell.
 #[test]
 fn the_newest_programs_that_fit_the_data_are_taken() {
     let dir = tempfile::tempdir().expect("a temporary directory");

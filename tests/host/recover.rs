@@ -1,4 +1,5 @@
-//! `surus recover` on the files of a stopped node, while something answers in another survivor's place.
+//! Tests `surus recover` on the files of a stopped node, with a fake listener in place of another
+//! survivor.
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
@@ -15,7 +16,8 @@ use surus::pure::cluster::state::{ClusterState, Initialize, Member};
 use surus::pure::consensus::recovery::snapshot_file::{Saved, Voucher};
 use surus::tools::quorum_loss::{Prepared, prepare};
 
-/// The log of the node 7, which had begun its cluster with a snapshot; one entry stands behind that.
+/// Writes the log of node 7, whose cluster was restored from a snapshot. One entry follows the
+/// snapshot.
 fn write_log(path: &Path) -> Identity {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
@@ -43,7 +45,7 @@ fn write_log(path: &Path) -> Identity {
     identity
 }
 
-/// The file of the node n1, whose REST interface is to be at this address.
+/// Writes the configuration file of node n1 with the given REST API address.
 pub fn configure(place: &Path, rest: &str) -> PathBuf {
     let login = json!({"username": "a", "password": "b"});
     let config = json!({
@@ -57,7 +59,7 @@ pub fn configure(place: &Path, rest: &str) -> PathBuf {
     file
 }
 
-/// Operators compare the survivors before they choose one.
+/// Operators compare the survivors before they choose one to recover.
 #[test]
 fn a_plan_of_a_recovery_changes_nothing() {
     let place = tempfile::tempdir().expect("a directory");
@@ -73,7 +75,7 @@ fn a_plan_of_a_recovery_changes_nothing() {
     assert_eq!(SledLog::read_stopped(&log).expect("it reads").identity, Some(before));
 }
 
-/// Its state may be the cluster's only memory.
+/// The node's state may be the only remaining copy of the cluster state.
 /// Spec: CON-15.
 #[test]
 fn no_state_goes_aside_while_no_other_member_answers() {
@@ -87,7 +89,8 @@ fn no_state_goes_aside_while_no_other_member_answers() {
     assert!(log.join("db").exists(), "{said:?}");
 }
 
-/// The old entries are of a history that has ended. Root recovers the node, and another account runs its daemon.
+/// The old entries belong to a history that has ended. Root runs the recovery, whereas another OS
+/// user runs the daemon.
 #[test]
 fn a_recovered_log_is_its_snapshot_and_belongs_to_the_daemon() {
     let place = tempfile::tempdir().expect("a directory");
@@ -104,7 +107,8 @@ fn a_recovered_log_is_its_snapshot_and_belongs_to_the_daemon() {
     assert!(loaded.entries.is_empty(), "{:?}", loaded.entries);
 }
 
-/// It may know more. What this node is known by outside of its cluster stays.
+/// The survivor may be more up to date. The voucher, which identifies this node outside its
+/// cluster, is preserved.
 #[test]
 fn a_survivor_is_left_behind_by_name_alone() {
     let place = tempfile::tempdir().expect("a directory");
@@ -131,7 +135,8 @@ fn a_survivor_is_left_behind_by_name_alone() {
     assert_eq!(identity.voucher, before.voucher);
 }
 
-/// It is another fault than a wrong `raft.data_dir`, and has another remedy.
+/// An inaccessible log is a different error from a wrong `raft.data_dir` and has a different
+/// remedy.
 #[test]
 fn a_log_that_cannot_be_looked_at_is_not_called_absent() {
     let place = tempfile::tempdir().expect("a directory");

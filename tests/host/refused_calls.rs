@@ -1,8 +1,9 @@
-//! Operations on files, each run once for every call that can be refused: every file is then the
-//! old or the new one, an operation that reports success is done, and the next attempt succeeds.
+//! Runs each file operation once for every system call that can fail. Afterwards every file must
+//! have its old or its new contents, an operation that reported success must be complete, and a
+//! retry must succeed.
 //!
-//! The calls are refused to this test binary, started again with variables that name the operation
-//! and the place.
+//! The faults are injected into this test binary, which is re-executed with environment variables
+//! that name the operation and the directory.
 mod operations;
 
 use std::fs;
@@ -29,7 +30,7 @@ fn operation(wanted: &str) -> &'static Operation {
     found.map(|(_, operation, _)| operation).expect("it is one of them")
 }
 
-/// A server of this account; nothing of it can be started.
+/// Returns a server owned by the current OS user. It has no binaries and cannot be started.
 fn server_in(home: &Path) -> Server {
     Server {
         data_dir: home.join("data"),
@@ -45,7 +46,7 @@ fn server_in(home: &Path) -> Server {
     }
 }
 
-/// Not a test by itself: a process that ends just before a call.
+/// Not a real test: a process that is terminated just before a system call.
 #[test]
 fn worker() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
@@ -53,7 +54,7 @@ fn worker() {
     (operation(&wanted).run)(&server_in(&home)).expect("nothing was refused");
 }
 
-/// Not a test by itself: the process that goes on after each call that is refused to it.
+/// Not a real test: the process that continues after each injected failure.
 #[test]
 fn survivor() {
     let Ok(told) = std::env::var(HOW) else { return };
@@ -77,7 +78,8 @@ fn an_end_or_a_full_disk_leaves_each_file_old_or_new() {
 fn every_call_is_refused(each: [How; 2]) {
     let place = tempfile::tempdir().expect("a directory");
     let disk = FailingDisk::make(place.path());
-    // Some hundred processes flush their files, and a busy disk takes its time for each.
+    // Use tmpfs, because several hundred processes flush their files and each flush is slow on a
+    // busy disk.
     let memory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let home = memory.as_ref().expect("a directory").path().join("home");
     for how in each {
@@ -86,14 +88,15 @@ fn every_call_is_refused(each: [How; 2]) {
             refuse_each(&disk, &home, how);
             continue;
         }
-        // The start of a process takes longer than any of the operations.
+        // Use one process for all cases, because starting a process takes longer than any of the
+        // operations.
         let mut survivor = again("survivor", &home);
         let ended = survivor.env(HOW, format!("{how:?}")).envs(disk.variables(&home)).status();
         assert!(ended.expect("it starts").success(), "{how:?}: the reason stands above");
     }
 }
 
-/// Refuses one call after the other of each operation.
+/// Injects a fault into each system call of each operation in turn.
 fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
     for (name, operation, least) in &OPERATIONS {
         let server = fresh(home, operation);
@@ -110,8 +113,8 @@ fn refuse_each(disk: &FailingDisk, home: &Path, how: How) {
     }
 }
 
-/// Else a power cut brings back the mark of work that was done, or half a cluster without its mark; or it takes WAL that
-/// is noted as kept. Promise P6.
+/// Otherwise a power failure could bring back the marker file of finished work, leave a partial
+/// data directory without its marker, or lose WAL that is recorded as preserved. Promise P6.
 #[test]
 fn what_was_removed_or_moved_is_flushed() {
     let place = tempfile::tempdir().expect("a directory");
@@ -126,7 +129,7 @@ fn what_was_removed_or_moved_is_flushed() {
     }
 }
 
-/// The calls of an operation that change something, with `~` for its directory.
+/// Returns the modifying system calls of an operation, with `~` in place of its directory.
 fn calls_of(name: &str) -> Vec<String> {
     let place = tempfile::tempdir().expect("a directory");
     let home = place.path().join("home");
@@ -136,8 +139,8 @@ fn calls_of(name: &str) -> Vec<String> {
     calls.iter().map(|call| call.replace(&home.display().to_string(), "~")).collect()
 }
 
-/// A power cut would leave the cluster under its old name and without a mark, as a whole one, or without its WAL; or
-/// half of it, as a whole one.
+/// Otherwise a power failure could leave the data directory under its old name without a marker
+/// file. It would then appear complete although its WAL or some of its entries are missing.
 #[test]
 fn each_step_of_a_move_is_flushed_before_the_next() {
     let [whole, entries] = ["move", "move of entries"].map(calls_of);
@@ -156,8 +159,8 @@ fn each_step_of_a_move_is_flushed_before_the_next() {
     }
 }
 
-/// A power cut would leave an empty file in the place of the old one, or bring that back: a mark, or rules that let in
-/// clients which the new ones refuse. Promise P6.
+/// Otherwise a power failure could replace the old file with an empty one, or bring the old file
+/// back: a marker file, or rules that admit clients which the new rules reject. Promise P6.
 #[test]
 fn a_file_is_on_the_disk_before_and_with_its_new_name() {
     for name in ["begin of work", "passfile", "conf files"] {
@@ -183,7 +186,8 @@ fn fresh(home: &Path, operation: &Operation) -> Server {
     server
 }
 
-/// Runs the operation with this call refused; false if it had ended before that call.
+/// Runs the operation with a fault injected at the given call. Returns false if the operation
+/// finished before that call.
 fn one_is_refused(
     disk: &FailingDisk,
     home: &Path,
@@ -218,14 +222,14 @@ fn one_is_refused(
     calls >= call
 }
 
-/// A process that runs this operation.
+/// Returns a command that runs this operation in a child process.
 fn process(home: &Path, name: &str) -> Command {
     let mut process = again("worker", home);
     process.env(OPERATION, name).stderr(Stdio::null());
     process
 }
 
-/// This test binary, for one of the tests that are none by themselves.
+/// Returns a command that re-executes this test binary to run one of the helper tests.
 fn again(test: &str, home: &Path) -> Command {
     let mut process = Command::new(std::env::current_exe().expect("a test has a file"));
     let test = format!("refused_calls::{test}");
@@ -233,8 +237,8 @@ fn again(test: &str, home: &Path) -> Command {
     process
 }
 
-/// True for the file of an unfinished write: a killed process leaves it under a name that is never
-/// read.
+/// Returns true for the temporary file of an unfinished write. A killed process leaves it behind
+/// under a name that is never read.
 fn is_draft(name: &str) -> bool {
     name.contains("/.") || name.starts_with('.') || name.ends_with(".new")
 }

@@ -1,4 +1,5 @@
-//! Three nodes in one process found a cluster and agree. None has PostgreSQL, and none leads.
+//! Runs three nodes in one process that form a cluster and reach consensus. The nodes have no
+//! PostgreSQL, so none becomes the leader.
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,10 +24,11 @@ use crate::authority::{Authority, KINDS, Pair};
 use crate::consensus::peers::{Node, local, node_with};
 use crate::ports::free_ports;
 
-/// A busy machine takes its time.
+/// A generous timeout, because the test machine may be busy.
 const LONG: Duration = Duration::from_secs(60);
 
-/// The file of a witness with these partners. One that has none accepts every peer.
+/// Returns the configuration of a witness with these partners. A witness without partners accepts
+/// every peer.
 fn witness(dir: &Path, own: usize, raft: &[u16]) -> Value {
     let (rest, state) = (free_ports(1)[0], dir.join(format!("n{own}")));
     let partners = raft.iter().enumerate().filter(|(at, _)| *at != own);
@@ -45,7 +47,7 @@ async fn node(dir: &Path, own: usize, raft: &[u16]) -> Rc<NodeContext> {
     node_by(&dir.join(format!("n{own}.yml")), &witness(dir, own, raft)).await
 }
 
-/// A node whose file lies there and has this content.
+/// Writes the configuration to `path` and starts a node with it.
 async fn node_by(path: &Path, file: &Value) -> Rc<NodeContext> {
     std::fs::write(path, file.to_string()).expect("written");
     let built = build(load_file(path).expect("it is valid")).await.expect("it is built");
@@ -62,7 +64,7 @@ async fn until(what: &str, nodes: &[Rc<NodeContext>], holds: impl Fn(&View) -> b
     timeout(LONG, waits).await.unwrap_or_else(|_| panic!("not all have {what}"));
 }
 
-/// Proposes a change until it is agreed on: there are errors while the first arbiter is being
+/// Retries a proposal until it is committed. Proposals fail while the first arbiter is being
 /// elected.
 async fn agreed(node: Rc<NodeContext>, ttl_s: u64) {
     loop {
@@ -102,7 +104,7 @@ async fn three_nodes_found_a_cluster_and_hear_of_each_other() {
     until("a majority that answers", &nodes, hears).await;
 }
 
-/// A leader would go on as if the cluster knew what it has done.
+/// Otherwise a leader would continue as if the cluster had recorded its action.
 #[actix::test]
 async fn a_command_that_the_log_refuses_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -113,7 +115,8 @@ async fn a_command_that_the_log_refuses_is_an_error() {
     assert!(answer.is_err());
 }
 
-/// A cluster that was just created, or restored for an hour, would be given up for a change of the arbiter.
+/// Otherwise a cluster that was just created, or whose restore took an hour, would be abandoned
+/// because of an arbiter change.
 #[actix::test]
 async fn a_command_is_proposed_until_an_arbiter_takes_it() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -123,7 +126,7 @@ async fn a_command_is_proposed_until_an_arbiter_takes_it() {
     assert!(answer.is_err(), "{answer:?}");
 }
 
-/// A client that has its answer looks at once, and would find the configuration of before.
+/// Otherwise a client that reads immediately after the response would get the old configuration.
 #[actix::test]
 async fn a_change_is_shown_before_it_is_answered() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -136,7 +139,8 @@ async fn a_change_is_shown_before_it_is_answered() {
     }
 }
 
-/// They would look for it where it was, and refuse it once they ask for a certificate.
+/// Otherwise the other members would use the old address, and would reject the node once they
+/// require a certificate.
 #[actix::test]
 async fn the_others_are_shown_what_a_reload_has_changed() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -159,7 +163,8 @@ async fn the_others_are_shown_what_a_reload_has_changed() {
     until("a certificate", &nodes, |view| view.raft.certificate_ends_at.is_some()).await;
 }
 
-/// A node that knows the old one, which may be in other hands, would be let in until the next start.
+/// Otherwise a node with the old, possibly compromised password would be admitted until the next
+/// restart.
 #[actix::test]
 async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -180,7 +185,8 @@ async fn a_password_that_a_reload_brings_is_asked_for_at_once() {
     assert_eq!(other.expect_up().await.name, "n0");
 }
 
-/// A member that was away while the key changed would else refuse this node, and so would the others soon.
+/// Otherwise a member that was down during the key change would reject this node, and soon the
+/// other members would too.
 #[actix::test]
 async fn a_node_with_another_key_still_proves_the_old_one() {
     let dir = tempfile::tempdir().expect("a directory");

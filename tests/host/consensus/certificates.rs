@@ -1,4 +1,4 @@
-//! Nodes that ask each other for the certificates of an authority, beside their keys.
+//! Tests nodes that require CA-signed certificates from each other in addition to their keys.
 use std::time::Duration;
 
 use surus::host::config::{check_host, load_file};
@@ -12,7 +12,7 @@ use super::peers::{Node, hello, node_with};
 use super::tokens::{joiner, log_with, member, token};
 use crate::authority::{Authority, KINDS};
 
-/// Two authorities whose files lie in a directory.
+/// Two certificate authorities whose files are stored in a temporary directory.
 struct Place {
     dir: TempDir,
     ours: Authority,
@@ -27,12 +27,13 @@ impl Place {
         Place { dir, ours, foreign }
     }
 
-    /// A certificate of `by` for this node, which asks the others for one of ours if it `asks`.
+    /// Returns a certificate for this node, signed by `by`. If the last argument is true, the node
+    /// requires its peers to have a certificate from our CA.
     fn pki(&self, id: u64, by: &Authority, asks: bool) -> Pki {
         self.pki_for(id, by, asks.then_some(&self.ours))
     }
 
-    /// The same; it asks the others for one of the authority `asked`.
+    /// Like `pki`, but the node requires its peers to have a certificate from the given CA.
     fn pki_for(&self, id: u64, by: &Authority, asked: Option<&Authority>) -> Pki {
         let pair = by.sign("node", &format!("URI:surus:batman/node{id}"), KINDS[0]);
         let cafile = asked.map(Authority::cafile).unwrap_or_default();
@@ -62,7 +63,8 @@ async fn is_lost(node: &mut Node) -> bool {
     timeout(Duration::from_secs(1), ended).await.is_ok()
 }
 
-/// The key alone is not enough, and the certificate alone is not either, dialling or dialled.
+/// Neither the key nor the certificate is sufficient alone, for both outgoing and incoming
+/// connections.
 /// Spec: SEC-18.
 #[tokio::test]
 async fn a_member_needs_its_key_and_its_certificate() {
@@ -93,8 +95,8 @@ async fn a_member_needs_its_key_and_its_certificate() {
     other.expect_up().await;
 }
 
-/// A node that begins to ask for certificates ends connections without one at once; a renewed
-/// certificate ends none.
+/// A node that starts requiring certificates immediately closes connections without one. Renewing a
+/// certificate closes no connection.
 /// Spec: SEC-18.
 #[tokio::test]
 async fn connections_that_stand_are_judged_by_other_authorities() {
@@ -104,13 +106,13 @@ async fn connections_that_stand_are_judged_by_other_authorities() {
     member.peers.set_targets(vec![other.addr.clone()]);
     member.expect_up().await;
     member.peers.set_pki(place.pki(1, &place.ours, true));
-    // It had shown none.
+    // The peer had presented no certificate on this connection.
     member.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(())).await;
     member.expect_up().await;
     other.peers.set_pki(place.pki(2, &place.ours, false));
     member.peers.set_pki(place.pki(1, &place.ours, true));
     assert!(!is_lost(&mut member).await, "each has another certificate of the same authority");
-    // The keys of the last authority may be in other hands: what it has signed counts no more.
+    // The previous CA's key may be compromised, so its certificates are no longer accepted.
     member.peers.set_pki(place.pki_for(1, &place.foreign, Some(&place.foreign)));
     member.expect(|event| matches!(event, PeerEvent::Down { .. }).then_some(())).await;
 }

@@ -1,11 +1,11 @@
-//! A member with a good key that asks for more than its share. Attacks without such a key: `peers`,
-//! `relay`, `keys`, `tokens`.
+//! Tests an authenticated member that uses more than its share of resources. The `peers`, `relay`,
+//! `keys` and `tokens` tests cover attacks without a valid key.
 use surus::host::peer::{Frame, Hello, INBOUND_MAX, PeerEvent};
 
 use super::keys::{keys, log};
 use super::peers::{Node, hello, node_with};
 
-/// One of three members that know each other by their keys.
+/// Starts one of three members that authenticate each other by key.
 async fn member(id: u64) -> Node {
     let node = node_with(hello(id), None, 0).await;
     node.peers.set_keys(keys(&[id as u8]));
@@ -18,7 +18,7 @@ async fn member(id: u64) -> Node {
 async fn a_member_that_connects_again_and_again_keeps_no_other_out() {
     let mut node = member(1).await;
     let mut crowd = vec![member(2).await];
-    // Addresses that it dials have places of their own.
+    // Addresses that the node dials have reserved connection slots.
     node.peers.set_targets(vec![crowd[0].addr.clone()]);
     node.expect_up().await;
     for _ in 0..INBOUND_MAX + 6 {
@@ -35,7 +35,7 @@ async fn a_member_that_connects_again_and_again_keeps_no_other_out() {
     assert_eq!(node.expect_frame().await, (3, Frame::Raft(vec![1])));
 }
 
-/// Each greeting costs time and memory: it is judged, handed to the consensus, and kept.
+/// Every handshake costs time and memory, because it is validated, passed to consensus and stored.
 /// Spec: SEC-44.
 #[tokio::test]
 async fn a_greeting_that_grows_ends_its_connection() {

@@ -1,4 +1,5 @@
-//! Nodes know each other by their keys: another under the same id, a removed one, a new one.
+//! Tests peer authentication by key: a different key under the same ID, a removed member, and key
+//! rotation.
 use std::time::Duration;
 
 use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
@@ -19,7 +20,7 @@ pub fn public(seed: u8) -> NodeKey {
     keys(&[seed]).present().expect("one")
 }
 
-/// The state of a log with these members and their keys.
+/// Returns a cluster state with these members and their keys.
 pub fn log(members: &[(u64, u8)]) -> ClusterState {
     let member = |id: u64, seed| Member {
         name: format!("node{id}"),
@@ -44,7 +45,8 @@ pub async fn turned_away(node: &mut Node) -> String {
     node.expect(reason).await
 }
 
-/// Whoever knows the password and not the key, dialling or dialled; and a version without keys.
+/// Covers a node that has the password but not the key, and a version without keys, for both
+/// outgoing and incoming connections.
 /// Spec: SEC-9, SEC-11.
 #[tokio::test]
 async fn another_key_under_a_members_id_is_refused_on_both_sides() {
@@ -62,7 +64,8 @@ async fn another_key_under_a_members_id_is_refused_on_both_sides() {
     }
 }
 
-/// A machine was copied with its `raft.data_dir`. One that only greets under the id ends no node.
+/// A machine was cloned together with its `raft.data_dir`. A node that only claims the same ID in
+/// its handshake must not halt this node.
 #[tokio::test]
 async fn a_node_with_our_id_is_a_copy_where_it_has_our_key() {
     for (seed, is_copy) in [(1, true), (9, false)] {
@@ -79,8 +82,9 @@ async fn a_node_with_our_id_is_a_copy_where_it_has_our_key() {
     }
 }
 
-/// Dials `other` from a node whose log has the members 1 and 2; by the greeting of `other` the
-/// cluster `c` went on without that node. Returns the member that has proved this, if there is one.
+/// Dials `other` from a node whose log has members 1 and 2. The handshake of `other` claims that
+/// cluster `c` has continued without that node. Returns the member that authenticated the claim, if
+/// any.
 async fn left_behind_by(other: &Node) -> Option<u64> {
     let mut ours = node_with(Hello { cluster_id: Some("c".into()), ..hello(1) }, None, 0).await;
     ours.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());
@@ -93,8 +97,8 @@ async fn left_behind_by(other: &Node) -> Option<u64> {
     ours.expect(member).await
 }
 
-/// The claim that the cluster went on without this node comes from a member with its key, or from a
-/// node that has the password alone.
+/// The claim that the cluster has continued without this node comes either from a member with its
+/// key or from a node that has only the password.
 /// Spec: SEC-9.
 #[tokio::test]
 async fn left_behind_names_a_member_only_by_its_key() {
@@ -106,8 +110,8 @@ async fn left_behind_names_a_member_only_by_its_key() {
     }
 }
 
-/// A restored cluster has no key of a member, only that of the file with which it began, which a
-/// member has signed. The signature is of no use without that key.
+/// A restored cluster has no member keys. It has only the key of its snapshot, which a member has
+/// signed. The signature is useless without that key.
 /// Spec: CON-14, SEC-9.
 #[tokio::test]
 async fn a_cluster_that_was_restored_is_believed_by_the_key_of_its_snapshot() {
@@ -149,7 +153,7 @@ async fn the_connections_of_a_removed_member_end_at_once() {
     assert!(told.contains("node2 (0000000000000002) was removed from the cluster"), "{told}");
 }
 
-/// Those that know the new key, those that still know the old one: nobody loses the connection.
+/// No peer loses its connection, whether it already knows the new key or still knows the old one.
 /// Spec: SEC-15.
 #[tokio::test]
 async fn a_key_changes_while_its_connections_stand() {
@@ -176,7 +180,7 @@ async fn a_key_changes_while_its_connections_stand() {
     assert!(turned_away(&mut old).await.contains("has the key"), "the old key counts no more");
 }
 
-/// Each greeting counts as the first one does.
+/// Every handshake on a connection is validated like the first one.
 #[tokio::test]
 async fn another_key_on_a_connection_that_stands_ends_it() {
     let (mut member, other) = (node(1, &[1]).await, node(2, &[2]).await);

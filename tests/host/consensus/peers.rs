@@ -1,4 +1,5 @@
-//! Connections between nodes on loopback: who is let in, what arrives, what strangers can do.
+//! Tests peer connections on loopback: which nodes are admitted, which frames arrive, and what
+//! unauthenticated clients can do.
 mod passwords;
 mod strangers;
 mod vanished;
@@ -32,7 +33,7 @@ pub async fn node_with(hello: Hello, password: Option<&str>, port: u16) -> Node 
     node_with_all(hello, password.as_slice(), port).await
 }
 
-/// Accepts all these passwords, the first one being the present.
+/// Starts a node that accepts all of these passwords. The first is the current password.
 async fn node_with_all(hello: Hello, passwords: &[&str], port: u16) -> Node {
     let key = |text: &&str| Key::stretch(text, "service/batman").expect("there is memory");
     let mut keys = passwords.iter().map(key);
@@ -46,13 +47,13 @@ async fn node_with_all(hello: Hello, passwords: &[&str], port: u16) -> Node {
     Node { peers, events, addr }
 }
 
-/// On a port that no other test is given: some nodes come back there.
+/// Starts a node on a port that no other test uses, because some nodes restart on the same port.
 async fn node(id: u64) -> Node {
     node_with(hello(id), None, free_ports(1)[0]).await
 }
 
 impl Node {
-    /// The first event that `wanted` takes; others are passed over.
+    /// Returns the first event that `wanted` accepts, skipping all other events.
     pub async fn expect<T>(&mut self, wanted: impl Fn(PeerEvent) -> Option<T>) -> T {
         let search = async {
             loop {
@@ -126,8 +127,9 @@ async fn a_closed_connection_is_reported_at_once_and_dialled_again() {
     a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
 }
 
-/// The pause between two attempts has grown while it was away, perhaps days ago: nothing would be sent to it for up to
-/// two seconds after each connection that breaks, and a leader's lease may be over by then.
+/// The reconnect backoff grew while the peer was down, possibly days ago. Without a reset, nothing
+/// would be sent to the peer for up to two seconds after each broken connection, and a leader's
+/// lease could expire in that time.
 #[tokio::test]
 async fn a_peer_that_was_there_for_a_second_is_dialled_at_once() {
     let (mut a, port) = (node(1).await, free_ports(1)[0]);
@@ -137,14 +139,15 @@ async fn a_peer_that_was_there_for_a_second_is_dialled_at_once() {
     a.expect_up().await;
     sleep(Duration::from_millis(1100)).await;
     let watch = Stopwatch::start();
-    // Another rule ends the connections that were let in by the old one.
+    // Changing the access rule closes the connections that the old rule admitted.
     b.peers.set_access(Access::Everybody);
     a.expect_up().await;
     let took = watch.elapsed();
     assert!(took < Duration::from_millis(500), "{took:?}");
 }
 
-/// A partner may be configured by another name than the one it greets with: both are dialled.
+/// A partner may be configured under a different name than the one in its handshake. Both addresses
+/// are dialed.
 #[tokio::test]
 async fn a_peer_is_down_when_its_last_connection_is() {
     let (mut a, b) = (node(1).await, node(2).await);
@@ -161,7 +164,7 @@ async fn a_peer_is_down_when_its_last_connection_is() {
     assert_eq!(a.expect(down).await, b.addr);
 }
 
-/// The pauses between attempts have grown while the peers were away; their greetings end them.
+/// The reconnect backoff grew while the peers were down. An incoming handshake cancels it.
 #[tokio::test]
 async fn peers_that_greet_are_dialled_at_once() {
     let mut a = node(1).await;
@@ -203,7 +206,7 @@ async fn a_changed_greeting_is_told_and_judged() {
     assert!(a.expect_refused().await.contains("cluster"));
 }
 
-/// What it says from then on would count as said by another member.
+/// Otherwise its later messages would be attributed to another member.
 #[tokio::test]
 async fn a_peer_that_greets_anew_as_another_is_dropped() {
     let (mut a, b) = (node(1).await, node(2).await);
@@ -213,7 +216,7 @@ async fn a_peer_that_greets_anew_as_another_is_dropped() {
     a.expect(|e| matches!(e, PeerEvent::Down { raft_id: 2, .. }).then_some(())).await;
 }
 
-/// Dials a node that must refuse; both sides' reasons.
+/// Dials a node that must reject the connection, and returns the reasons from both sides.
 async fn refusal(dialler: (Hello, Option<&str>), acceptor: (Hello, Option<&str>)) -> [String; 2] {
     let mut a = node_with(dialler.0, dialler.1, 0).await;
     let mut b = node_with(acceptor.0, acceptor.1, 0).await;
@@ -245,7 +248,8 @@ async fn strangers_are_refused_with_a_sentence_on_both_sides() {
     }
 }
 
-/// A founder must not take a partner that refuses it for one that is not there; nor itself for a partner.
+/// A founder must not mistake a partner that rejects it for an absent partner, or mistake itself
+/// for a partner.
 #[tokio::test]
 async fn a_partner_that_refuses_is_told_from_this_node_itself() {
     for (id, password, wanted) in [(2, "y", true), (1, "x", false)] {
@@ -260,13 +264,13 @@ async fn a_partner_that_refuses_is_told_from_this_node_itself() {
     }
 }
 
-/// Frames of one kind, length first, as they stand on the wire.
+/// Encodes a frame of the given type in wire format, with its length prefix.
 pub fn wire(kind: u8, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len() + 1).expect("it is small");
     [&length.to_be_bytes()[..], &[kind], payload].concat()
 }
 
-/// `surus validate` took `*:2380` and `:2380`, and the daemon did not start with them.
+/// `surus validate` accepts `*:2380` and `:2380`, so the daemon must start with them too.
 #[tokio::test]
 async fn a_node_listens_on_every_address() {
     let every = HostPort { host: "*".into(), port: 0 };
@@ -281,7 +285,8 @@ async fn a_peer_that_does_not_read_costs_a_bounded_amount() {
     let (mut a, b) = (node(1).await, node(2).await);
     a.peers.set_targets(vec![b.addr.clone()]);
     a.expect_up().await;
-    // Nobody takes b's events: its reader stops, then the sockets fill, then our queue.
+    // Nothing consumes b's events, so its reader stops, then the socket buffers fill, and then our
+    // queue fills.
     let chunk = vec![1; 1024 * 1024];
     let mut refused = 0;
     for _ in 0..3000 {

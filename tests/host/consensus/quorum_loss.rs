@@ -1,5 +1,5 @@
-//! The log of one of three, whose majority is lost: `surus recover` goes on with what the cluster knew, and `surus
-//! snapshot` saves it.
+//! Tests with the Raft log of one node out of three after the majority is lost: `surus recover`
+//! continues from the cluster's state, and `surus snapshot` saves it.
 use std::path::Path;
 use std::process::Command;
 
@@ -43,7 +43,8 @@ fn learner(index: u64, id: u64, name: &str) -> Entry {
     entry
 }
 
-/// Node 1 of three, whose log has an entry that no majority confirmed and a learner that joined.
+/// Writes the store of node 1 out of three. Its log contains uncommitted entries and a learner that
+/// has joined.
 fn write_store(state_dir: &Path) {
     let mut state = ClusterState { applied: 1, ..ClusterState::default() };
     state.members = [(1, member("a")), (2, member("b")), (3, member("c"))].into();
@@ -135,7 +136,8 @@ fn who_was_never_in_a_cluster_has_nothing_to_recover() {
     assert!(prepare(dir.path()).is_err_and(|why| why.says("never belonged to a cluster")));
 }
 
-/// Where no member answers, one such log is all that is left. Its last entries are in no snapshot of Raft's yet.
+/// If no member responds, such a log is all that remains. Its last entries are not in any Raft
+/// snapshot yet.
 #[test]
 fn the_state_of_a_stopped_node_is_saved_whole_and_with_a_key() {
     let place = tempfile::tempdir().expect("a directory");

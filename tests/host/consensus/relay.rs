@@ -1,4 +1,4 @@
-//! Somebody stands between two nodes that share a password, and does more than pass bytes on.
+//! Tests an active man-in-the-middle between two nodes that share a password.
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use super::peers::{Node, hello, local, node_with, wire};
 
 const PASSWORD: Option<&str> = Some("batman");
 
-/// What is done to the bytes of one direction.
+/// A transformation of the bytes in one direction.
 type Change = Arc<dyn Fn(Vec<u8>) -> Vec<u8> + Send + Sync>;
 
-/// The same, given the frame that is put in.
+/// A transformation that is also given the frame to inject.
 type Forgery = fn(Vec<u8>, &[u8]) -> Vec<u8>;
 
-/// A relay to `to` that changes what the dialler sends and what it is answered.
+/// Starts a relay to `to` that transforms both the dialer's bytes and the responses.
 async fn relay(to: &Node, sent: Change, answered: Change) -> HostPort {
     let (listener, addr, to) = listen(to).await;
     tokio::spawn(async move {
@@ -38,7 +38,8 @@ async fn listen(to: &Node) -> (TcpListener, HostPort, HostPort) {
     (listener, local(port), to.addr.clone())
 }
 
-/// Ends, and with it both connections' halves, when nothing is left of what came.
+/// Forwards bytes in one direction. Stops, and drops both connection halves, when the
+/// transformation returns no bytes.
 async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, change: Change) {
     let mut bytes = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = from.read(&mut bytes).await {
@@ -53,7 +54,7 @@ fn unchanged() -> Change {
     Arc::new(|bytes| bytes)
 }
 
-/// Frames that reach a node within a second.
+/// Returns the frames that reach a node within a second.
 async fn frames(node: &mut Node) -> Vec<Frame> {
     let mut frames = Vec::new();
     while let Ok(Some(event)) = timeout(Duration::from_secs(1), node.events.recv()).await {
@@ -64,7 +65,7 @@ async fn frames(node: &mut Node) -> Vec<Frame> {
     frames
 }
 
-/// The handshake is passed on as it is; then a bit is turned, or a frame put in.
+/// The handshake is forwarded unchanged. Afterwards a bit is flipped or a frame is injected.
 /// Spec: SEC-7, SEC-10.
 #[tokio::test]
 async fn bytes_changed_on_the_way_reach_no_node() {
@@ -100,7 +101,7 @@ async fn bytes_changed_on_the_way_reach_no_node() {
     }
 }
 
-/// Both nodes speak TLS with the one between them, who passes on all that they say.
+/// Both nodes speak TLS with the relay, which forwards all of their traffic.
 /// Spec: SEC-10.
 #[tokio::test]
 async fn who_terminates_tls_between_two_nodes_is_refused() {
@@ -145,7 +146,7 @@ async fn a_recorded_handshake_opens_nothing() {
     assert_eq!(frames(&mut b).await, []);
 }
 
-/// TLS is blocked on the way; then the greetings' word that both speak it is taken out as well.
+/// The relay blocks TLS. In the later cases it also removes the TLS flag from the handshakes.
 /// Spec: SEC-10, SEC-17.
 #[tokio::test]
 async fn two_nodes_with_tls_are_not_brought_back_to_plain_text() {
@@ -169,7 +170,7 @@ async fn two_nodes_with_tls_are_not_brought_back_to_plain_text() {
     }
 }
 
-/// The greeting with this pair and the comma before it overwritten by blanks.
+/// Returns the handshake with this key-value pair and the preceding comma overwritten by spaces.
 fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
     if let Some(at) = bytes.windows(pair.len()).position(|window| window == pair) {
         bytes[at - 1..at + pair.len()].fill(b' ');
@@ -177,7 +178,8 @@ fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What a node before TLS does in either role, without a password.
+/// Sends the handshake of a pre-TLS node without a password, which is the same for dialer and
+/// acceptor.
 async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
     let mut greeting = serde_json::to_value(hello(id)).expect("plain data");
     greeting["nonce"] = serde_json::json!(vec![7; 32]);
@@ -186,7 +188,7 @@ async fn greet_in_plain_text(socket: &mut TcpStream, id: u64) {
     socket.write_all(&said).await.expect("it reads");
 }
 
-/// While a cluster is upgraded node by node, its nodes before TLS dial and are dialled.
+/// During a rolling upgrade, pre-TLS nodes both dial and are dialed.
 /// Spec: SEC-17.
 #[tokio::test]
 async fn nodes_before_tls_are_talked_to_in_plain_text() {

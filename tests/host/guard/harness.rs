@@ -1,4 +1,5 @@
-//! A place for a cluster and its guard, a real PostgreSQL in it, and an end to both.
+//! Test fixture: a directory for a cluster and its guard, a real PostgreSQL in it, and the cleanup
+//! of both.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
@@ -29,16 +30,16 @@ pub fn is_there(pid: u32) -> bool {
     stat.rsplit(')').next().is_some_and(|rest| !rest.trim().is_empty() && !rest.starts_with(" Z"))
 }
 
-/// Pause between two looks.
+/// Interval between polls, in ms.
 const STEP_MS: u64 = 5;
 
-/// Waits for what has no limit of its own.
+/// Waits for a condition that has no specific time limit.
 pub async fn until(what: &str, reached: impl FnMut() -> bool) {
     until_within(what, ms(60_000), reached).await;
 }
 
-/// Waits for what takes longer than `most` with the fault that is looked for. Looks are counted, not time: one during which
-/// the machine stands still is one.
+/// Waits for a condition that would exceed the limit only if the bug under test is present. The
+/// limit counts polls rather than elapsed time, so that a stall of the machine costs only one poll.
 pub async fn until_within(what: &str, most: Duration, mut reached: impl FnMut() -> bool) {
     for _ in 0..most.as_millis() / u128::from(STEP_MS) {
         if reached() {
@@ -49,7 +50,7 @@ pub async fn until_within(what: &str, most: Duration, mut reached: impl FnMut() 
     panic!("{what} within {most:?}");
 }
 
-/// A home for a cluster and a guard; whatever is left in it is killed at the end.
+/// A temporary directory for a cluster and its guard. Any remaining processes are killed on drop.
 pub struct Home(TempDir);
 
 impl Home {
@@ -64,7 +65,7 @@ impl Home {
         self.0.path()
     }
 
-    /// Every process that works in the data directory.
+    /// Returns every process whose working directory is the data directory.
     pub fn processes(&self) -> Vec<u32> {
         let Ok(data) = self.path().join("data").canonicalize() else { return Vec::new() };
         let pids = fs::read_dir("/proc").expect("it is there").flatten();
@@ -84,7 +85,7 @@ impl Drop for Home {
     }
 }
 
-/// PostgreSQL in a home, as its own user when we are root.
+/// A PostgreSQL server in a test directory. It runs as the postgres user if the test runs as root.
 pub struct Postgres<'a> {
     pub home: &'a Home,
     pub server: Child,
@@ -99,7 +100,7 @@ pub fn as_postgres(program: &str) -> Command {
     command
 }
 
-/// uid and gid of `postgres`, when we are root.
+/// Returns the uid and gid of `postgres` if the test runs as root.
 pub fn owner() -> Option<(u32, u32)> {
     let users = fs::read_to_string("/etc/passwd").ok()?;
     let line = users.lines().find(|line| line.starts_with("postgres:"))?;
@@ -108,7 +109,8 @@ pub fn owner() -> Option<(u32, u32)> {
     rustix::process::getuid().is_root().then_some(ids)
 }
 
-/// Without PostgreSQL these tests say so and pass, unless it is required.
+/// Returns true if PostgreSQL is installed. Otherwise the tests print a notice and pass, unless
+/// `SURUS_REQUIRE_POSTGRES` is set.
 pub fn is_installed() -> bool {
     let installed = Path::new(BINARIES).is_dir();
     assert!(installed || std::env::var_os("SURUS_REQUIRE_POSTGRES").is_none(), "no PostgreSQL 15");
@@ -128,7 +130,8 @@ pub fn create_cluster(home: &Home) {
     assert!(initdb.current_dir("/").status().expect("initdb runs").success());
 }
 
-/// A server that is killed at its start can leave locks without a pid, and no other starts then.
+/// Removes empty lock files. A server that is killed during startup can leave lock files without a
+/// PID, which prevent any other server from starting.
 fn remove_empty_locks(home: &Home) {
     for lock in ["data/postmaster.pid", ".s.PGSQL.5432.lock"] {
         let lock = home.path().join(lock);
@@ -174,8 +177,8 @@ impl Postgres<'_> {
         Ok(client)
     }
 
-    /// Commits without a pause until it cannot; the time at which the last commit that was acknowledged was sent. Its
-    /// answer may be read much later.
+    /// Commits continuously until a commit fails. Stores in `last` the time at which the last
+    /// acknowledged commit was sent, because its response may be read much later.
     pub async fn write(&self, last: Arc<AtomicU64>) {
         let client = self.connect().await.expect("it accepts");
         tokio::spawn(async move {
@@ -189,7 +192,7 @@ impl Postgres<'_> {
         });
     }
 
-    /// A backend that does nothing but count.
+    /// Starts a backend that runs a CPU-bound query.
     pub async fn be_busy(&self) {
         let client = self.connect().await.expect("it accepts");
         tokio::spawn(async move {
@@ -209,14 +212,15 @@ impl Drop for Postgres<'_> {
     }
 }
 
-/// A program that is called `postgres` and works in this directory.
+/// Starts a fake server: a process named `postgres` with the given working directory.
 pub fn made_up_server(home: &Home, dir: &Path) -> Child {
     let program = home.path().join("postgres");
     fs::copy("/bin/sleep", &program).expect("it can be copied");
     named(Command::new(program).arg("600").current_dir(dir).spawn().expect("it runs"))
 }
 
-/// The same once the kernel shows its name: it does so a little after the program has begun.
+/// Waits until the kernel reports the process name as `postgres`, which happens shortly after the
+/// process starts.
 pub fn named(server: Child) -> Child {
     let name = format!("/proc/{}/comm", server.id());
     while fs::read_to_string(&name).expect("it runs") != "postgres\n" {

@@ -1,4 +1,4 @@
-//! Guards that were started by Surus 0.1.0.
+//! Tests with guards that were started by Surus 0.1.0.
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
@@ -11,10 +11,11 @@ use surus::pure::guard::Grant;
 use super::*;
 use crate::golden::sample;
 
-/// The epoch in the recorded page.
+/// The epoch in the recorded shared-memory page.
 const EPOCH: u64 = 3;
 
-/// A process that holds the recorded page of 0.1.0, as a guard of that release does.
+/// A process that holds the recorded 0.1.0 shared-memory page open, as a guard of that release
+/// does.
 struct OldGuard(Child);
 
 impl OldGuard {

@@ -1,4 +1,5 @@
-//! The guard on a real PostgreSQL: nothing commits after the deadline, whatever became of the daemon.
+//! Tests the guard with a real PostgreSQL: nothing commits after the deadline, regardless of what
+//! happens to the daemon.
 mod harness;
 mod legacy;
 mod moved;
@@ -28,7 +29,8 @@ use crate::stopwatch::Stopwatch;
 use crate::tracer::Traced;
 
 const ROLE: &str = "SURUS_GUARD_DAEMON";
-/// Time for which a guard is armed where something has to happen before its deadline, also on a busy machine.
+/// Lease duration for tests that must act before the deadline. It is long enough for a busy
+/// machine.
 const LEASE_MS: u64 = 4_000;
 
 fn guard(home: &Path) -> Guard {
@@ -36,7 +38,8 @@ fn guard(home: &Path) -> Guard {
     Guard::ensure(&home.join("data"), home, Some(binary)).expect("a guard stands")
 }
 
-/// Arms the guard for so many ms from now on; again where the machine stood still for all of that.
+/// Arms the guard with a deadline `lease_ms` from now. Retries if the machine stalled for that
+/// entire time.
 fn arm_for(guard: &Guard, lease_ms: u64) {
     let is_armed = (0..20).any(|_| guard.arm(1, clock::now() + lease_ms).is_ok());
     assert!(is_armed, "it is never armed");
@@ -57,7 +60,7 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
     let guard = guard(home.path());
     arm_for(&guard, LEASE_MS);
     let handle = guard.handle();
-    // Past the first deadline.
+    // Keep extending until the first deadline has passed.
     for _ in 0..LEASE_MS / 100 + 10 {
         sleep(ms(100)).await;
         assert!(handle.set_deadline(1, clock::now() + LEASE_MS));
@@ -65,7 +68,7 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
     let (moved, watch) = (clock::now(), Stopwatch::urgent());
     until("it to write on", || last.load(SeqCst) > moved).await;
     let deadline = handle.deadline().expect("it is armed");
-    // Its count is read before the clock.
+    // Read the fence count before the clock.
     until("the deadline", || {
         let fenced_count = guard.view().fenced_count;
         let is_over = clock::now() >= deadline;
@@ -82,7 +85,8 @@ async fn nothing_commits_half_a_second_after_the_deadline() {
     guard.end();
 }
 
-/// True for a process that does nothing any more. How soon it is gone is up to the scheduler, and not to the guard.
+/// Returns true if the process has exited or has SIGKILL pending. How soon it disappears depends on
+/// the scheduler, not on the guard.
 fn is_killed(pid: u32) -> bool {
     let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else {
         return fs::exists(format!("/proc/{pid}")).is_ok_and(|is_there| !is_there);
@@ -141,13 +145,14 @@ async fn a_server_that_starts_under_a_passed_deadline_is_killed() {
         until("the count", || guard.view().fenced_count == round).await;
     }
     guard.disarm();
-    // A server does not start beside what is left of the last one.
+    // A server cannot start while processes of the previous server remain.
     until("the last one's end", || home.processes().is_empty()).await;
     let mut postgres = Postgres { home: &home, server: launch(&home) };
     let began = Instant::now();
     while postgres.connect().await.is_err() {
         assert!(began.elapsed() < ms(60_000), "disarmed, it may run");
-        // The kernel may still hold the last one's memory, and PostgreSQL then refuses to start.
+        // The kernel may not have released the previous server's shared memory yet, in which case
+        // PostgreSQL refuses to start.
         if postgres.server.try_wait().expect("it is our child").is_some() {
             postgres.server = launch(&home);
         }
@@ -157,7 +162,7 @@ async fn a_server_that_starts_under_a_passed_deadline_is_killed() {
     guard.end();
 }
 
-/// Not a test by itself: a daemon that arms a guard and moves its deadline until it is killed.
+/// Not a real test: a fake daemon that arms a guard and extends its deadline until it is killed.
 #[test]
 fn daemon() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
@@ -216,7 +221,7 @@ async fn a_daemon_that_comes_back_in_time_finds_postgresql_untouched() {
     let guard = guard(home.path());
     assert_eq!((guard.view().pid, guard_pid(&home)), (Some(before), before));
     let (epoch, _) = guard.armed().expect("it is still armed");
-    // Past the deadline that the first one has left.
+    // Keep extending until the deadline set by the first daemon has passed.
     for _ in 0..LEASE_MS / 100 + 10 {
         assert!(guard.set_deadline(epoch, clock::now() + LEASE_MS));
         sleep(ms(100)).await;
@@ -248,7 +253,7 @@ async fn a_daemon_that_freezes_or_does_not_come_back_loses_postgresql() {
     assert!(late <= LEASE_MS + most, "the last commit was {late} ms after the freeze");
     daemon.kill().expect("it can be killed");
     daemon.wait().expect("it ends");
-    // Armed and its daemon gone: it stays, and goes on killing.
+    // An armed guard keeps running after its daemon has exited, and continues to kill servers.
     sleep(ms(300)).await;
     assert!(is_there(guard_pid(&home)));
     let mut again = launch(&home);
@@ -270,7 +275,8 @@ async fn a_guard_without_daemon_and_grant_ends_by_itself() {
     until("its end", || !is_there(pid)).await;
 }
 
-/// Disarmed it would end with the daemon before, and the log would warn of a guard that does not answer.
+/// Otherwise the guard would exit when disarmed, because its original daemon is gone, and the log
+/// would warn about an unresponsive guard.
 #[tokio::test]
 async fn a_guard_stays_with_the_daemon_that_has_found_it() {
     let home = Home::new();
@@ -284,7 +290,8 @@ async fn a_guard_stays_with_the_daemon_that_has_found_it() {
     guard.end();
 }
 
-/// The next life of the daemon would not find it, and PostgreSQL would be ended at its deadline.
+/// Otherwise the next daemon run would not find the guard, and PostgreSQL would be terminated at
+/// the guard's deadline.
 #[tokio::test]
 async fn a_guard_is_noted_as_soon_as_the_disk_takes_it() {
     let home = Home::new();
@@ -299,7 +306,8 @@ async fn a_guard_is_noted_as_soon_as_the_disk_takes_it() {
     guard.end();
 }
 
-/// No daemon knows it, and it may have the deadline of the one before: it would end a healthy PostgreSQL once it runs.
+/// No daemon knows this guard, and it may have its predecessor's deadline. Once running, it would
+/// terminate a healthy PostgreSQL.
 #[tokio::test]
 async fn a_guard_that_begins_too_late_is_ended() {
     let home = Home::new();
@@ -328,7 +336,7 @@ async fn a_dead_or_hung_guard_is_noticed_and_replaced() {
     let own = Pid::from_raw(first.pid() as i32);
     assert_eq!(getsid(own).ok(), own, "what ends the daemon's group leaves it alone");
     signal(guard_pid(&home), Signal::KILL);
-    // One that hangs is noticed after two seconds.
+    // A hung guard would be detected only after two seconds.
     until_within("its end", ms(1_000), || !first.is_alive()).await;
     assert_eq!(first.view().pid, None);
 

@@ -1,5 +1,5 @@
-//! The guard alone: the daemon is frozen, the data directory is moved, and nothing commits after
-//! the deadline all the same.
+//! Tests the guard without a daemon: nothing commits after the deadline even if the daemon is
+//! frozen and the data directory is moved.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -17,7 +17,8 @@ use super::{LEASE_MS, arm_for, guard, guard_pid};
 use crate::disk::{run, text};
 use crate::namespaces::or_skipped;
 
-/// It holds the postmaster that it was told of, before the deadline.
+/// Returns an armed guard that already holds a process handle for the postmaster before the
+/// deadline.
 async fn armed(home: &Home, server: u32) -> Guard {
     let guard = guard(home.path());
     guard.watch(server as i32).expect("its start time can be read");
@@ -56,8 +57,8 @@ async fn a_moved_directory_hides_nobody() {
     guard.end();
 }
 
-/// The data directory is often a link to another disk, and the kernel shows where a server really works. No daemon is
-/// left to name it to the guard. Promise P1.
+/// The data directory is often a symlink to another disk, and the kernel reports a server's
+/// resolved working directory. No daemon is left to give the guard the server's PID. Promise P1.
 #[tokio::test]
 async fn a_server_behind_a_link_is_stopped() {
     let home = Home::new();
@@ -71,7 +72,7 @@ async fn a_server_behind_a_link_is_stopped() {
     guard.end();
 }
 
-/// Frozen children whose postmaster was killed are found in the directory that it worked in.
+/// Frozen children of a killed postmaster are found by the postmaster's working directory.
 #[tokio::test]
 async fn orphans_in_a_moved_directory_are_killed() {
     if !is_installed() {
@@ -86,13 +87,14 @@ async fn orphans_in_a_moved_directory_are_killed() {
     signal(running[0], Signal::KILL);
     postgres.server.wait().expect("it ended");
     until("the fence", || guard.view().fenced_count == 1).await;
-    // A killed process leaves its directory a moment before it is gone.
+    // A killed process releases its working directory shortly before it disappears.
     until("their end", || !running.iter().any(|pid| is_there(*pid))).await;
     fs::create_dir(home.path().join("data")).expect("what the home expects");
     guard.end();
 }
 
-/// Nobody told it: a postmaster found by its place is held from then on, too.
+/// The guard was not given the PID. It also keeps a process handle for a postmaster that it found
+/// by its working directory.
 #[tokio::test]
 async fn a_server_that_it_found_itself_is_held() {
     if !is_installed() {
@@ -131,8 +133,9 @@ async fn a_detached_file_system_hides_nobody() {
     guard.end();
 }
 
-/// All that it needs it has from the arming on; the kernel polls no descriptor at a limit of none. Frozen sessions do
-/// not end with their postmaster, which it holds: it has to end each of them.
+/// The guard opens everything that it needs when it is armed. The limit is 1 because the kernel
+/// polls no descriptor at a limit of 0. Frozen backends do not exit with their postmaster, so the
+/// guard has to kill each of them.
 #[tokio::test]
 async fn a_guard_without_descriptors_stops_it() {
     if !is_installed() {
@@ -148,11 +151,12 @@ async fn a_guard_without_descriptors_stops_it() {
     let stopped = || running.iter().all(|pid| !is_there(*pid));
     until("all to be stopped", stopped).await;
     postgres.server.wait().expect("it ended");
-    // Without a name to read it is never sure that nobody is left: it goes on until it is killed.
+    // The guard cannot read process names, so it is never sure that no process remains and runs
+    // until it is killed.
     signal(guard_pid(&home), Signal::KILL);
 }
 
-/// A pid that went to somebody else is neither believed nor ended; nor is one that was planted.
+/// A process whose PID was reused, or was planted in the PID file, is neither trusted nor killed.
 /// Spec: SEC-32.
 #[tokio::test]
 async fn a_foreign_pid_file_is_not_believed() {
@@ -174,7 +178,7 @@ async fn a_foreign_pid_file_is_not_believed() {
     other.wait().expect("reaped");
 }
 
-/// A pid counts only together with the boot and the time of its start, its number and its program.
+/// A PID is trusted only if the recorded boot, start time, identifier and executable also match.
 #[tokio::test]
 async fn a_pid_file_of_another_boot_is_not_believed() {
     let home = Home::new();
@@ -195,7 +199,7 @@ async fn a_pid_file_of_another_boot_is_not_believed() {
     guards.iter().for_each(Guard::end);
 }
 
-/// PostgreSQL's account owns the directory, and plants what root would write through.
+/// PostgreSQL's OS user owns the directory and plants symlinks that root might write through.
 /// Spec: SEC-2.
 #[tokio::test]
 async fn no_planted_link_makes_root_write() {
@@ -214,7 +218,7 @@ async fn no_planted_link_makes_root_write() {
     assert_eq!(fs::read_to_string(canary.path()).expect("it is there"), "safe");
 }
 
-/// The account itself can name root's own processes there; none of them is signalled.
+/// PostgreSQL's OS user could list root's processes in the file. None of them is signaled.
 /// Spec: SEC-32.
 #[tokio::test]
 async fn a_pid_file_of_another_account_is_not_believed() {
@@ -230,7 +234,7 @@ async fn a_pid_file_of_another_account_is_not_believed() {
     first.end();
 }
 
-/// A program of another directory is never signalled, whatever its name.
+/// A process in another directory is never signaled, regardless of its name.
 #[tokio::test]
 async fn a_server_elsewhere_is_left_alone() {
     if !is_installed() {

@@ -1,4 +1,4 @@
-//! Guards of nodes that are gone.
+//! Tests orphaned guards of nodes that no longer exist.
 use surus::host::guard::orphans;
 
 use super::harness::{Home, made_up_server, until};
@@ -23,7 +23,7 @@ async fn a_guard_of_a_wiped_node_is_found_by_its_path() {
     fs::create_dir_all(home.path().join("data")).expect("what the home expects");
 }
 
-/// Several clusters may run on one host, and the search looks at every process. Promise P1.
+/// Several clusters may run on one host, and the search examines every process. Promise P1.
 #[tokio::test]
 async fn the_guard_of_another_cluster_is_no_stray() {
     let [home, other] = [(); 2].map(|()| Home::new());
@@ -34,7 +34,7 @@ async fn the_guard_of_another_cluster_is_no_stray() {
     guard.end();
 }
 
-/// Without its guard nobody would stop it when the lease is over. Promise P1.
+/// Without the guard, nothing would stop the server when the lease expires. Promise P1.
 #[tokio::test]
 async fn a_guard_whose_server_lives_is_no_stray() {
     let home = Home::new();
@@ -50,7 +50,8 @@ async fn a_guard_whose_server_lives_is_no_stray() {
     guard.end();
 }
 
-/// A guard that was not told of it yet will have to stop it. Promise P1.
+/// The guard will have to stop the server even though it has not been given its PID yet. Promise
+/// P1.
 #[tokio::test]
 async fn a_guard_beside_a_running_server_is_no_stray() {
     let home = Home::new();

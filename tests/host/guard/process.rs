@@ -1,4 +1,5 @@
-//! The guard's own process: its memory, its cost, and whose it is.
+//! Tests the guard process itself: its memory, its CPU cost, and which data directory it belongs
+//! to.
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 
@@ -8,8 +9,8 @@ use super::harness::{Home, is_there, ms, named, owner, signal};
 use super::*;
 use crate::failing_disk::FailingDisk;
 
-/// A process that needs a page of a disk that hangs waits, a kernel without memory ends processes, and PostgreSQL would
-/// write on. Promise P1.
+/// A process blocks if it needs a page from a hung disk, and the OOM killer terminates processes.
+/// In both cases PostgreSQL would keep writing. Promise P1.
 #[tokio::test]
 async fn a_guard_stays_in_memory() {
     let home = Home::new();
@@ -31,7 +32,8 @@ async fn a_guard_stays_in_memory() {
     assert_ne!(locked, "0 kB");
 }
 
-/// On a machine with too much to do it would stop PostgreSQL after its lease. Promise P1.
+/// Otherwise, on an overloaded machine, the guard would stop PostgreSQL only after the lease has
+/// expired. Promise P1.
 #[tokio::test]
 async fn a_guard_goes_before_all_other_processes() {
     let home = Home::new();
@@ -44,14 +46,15 @@ async fn a_guard_goes_before_all_other_processes() {
     }
     setpriority_process(None, 0).expect("it may be lowered");
     assert_eq!(priority.ok(), Some(-20));
-    // A kernel that does not schedule by sessions has no such file.
+    // The file does not exist if the kernel has no autogroup scheduling.
     if fs::exists("/proc/self/autogroup").expect("it can be seen") {
         let session = session.expect("it can be read");
         assert!(session.ends_with("nice -20\n"), "{session}");
     }
 }
 
-/// Where this process may lower no score (CAP_SYS_RESOURCE), a guard cannot either, and the test before sees nothing.
+/// Without CAP_SYS_RESOURCE, neither this process nor the guard can lower its OOM score, so the
+/// earlier test cannot check it. This test checks that the guard attempts the write.
 #[tokio::test]
 async fn a_guard_lowers_its_oom_score() {
     let home = Home::new();
@@ -72,8 +75,8 @@ async fn a_guard_lowers_its_oom_score() {
     assert!(written.contains("/proc/self/oom_score_adj"), "{written}");
 }
 
-/// A guard from before an upgrade may have a page of another layout. Left running, it would end a
-/// healthy server at its deadline, and every later one.
+/// A guard from before an upgrade may use a different shared-memory layout. If it kept running, it
+/// would terminate a healthy server at its deadline, and every later server too.
 #[tokio::test]
 async fn a_guard_of_another_version_is_replaced() {
     let home = Home::new();
@@ -91,7 +94,7 @@ async fn a_guard_of_another_version_is_replaced() {
     second.end();
 }
 
-/// An armed guard stays: PostgreSQL may still write in the directory that it guards.
+/// An armed guard is kept, because PostgreSQL may still be writing in the directory that it guards.
 #[tokio::test]
 async fn a_guard_of_another_directory_is_replaced_once_disarmed() {
     let home = Home::new();
@@ -134,8 +137,9 @@ async fn an_armed_guard_costs_next_to_nothing_and_no_epoch_goes_back() {
     guard.end();
 }
 
-/// Root without CAP_SYS_PTRACE, as in most containers, sees no other account's directory: who cannot
-/// see whether anybody is left has not stopped anybody.
+/// Without CAP_SYS_PTRACE, as in most containers, root cannot see the working directory of another
+/// user's process. A guard that cannot verify that no process remains must not consider fencing
+/// complete.
 #[tokio::test]
 async fn a_stop_whose_end_cannot_be_seen_goes_on() {
     let Some((uid, gid)) = owner() else { return };

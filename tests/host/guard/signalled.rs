@@ -1,4 +1,5 @@
-//! Signals that reach both the daemon and the guard, as those of `pkill surus` do. Promise P1.
+//! Tests signals that reach both the daemon and the guard, such as those from `pkill surus`.
+//! Promise P1.
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -8,7 +9,7 @@ use surus::pure::doctor::GuardFacts;
 
 use super::*;
 
-/// Time in which a server that was told to shut down at once would refuse clients.
+/// Time after which a server that was signaled for an immediate shutdown would reject connections.
 const SETTLE_MS: u64 = 300;
 
 async fn assert_runs(postgres: &Postgres<'_>, why: &str) {
@@ -21,14 +22,15 @@ async fn kill(pid: u32) {
     until("its end", || !is_there(pid)).await;
 }
 
-/// A daemon in another process that has named this server to its guard.
+/// Starts a daemon in another process that has given this server's PID to its guard.
 async fn daemon_of(postgres: &Postgres<'_>) -> Child {
     let home = postgres.home;
     fs::write(home.path().join("server"), postgres.server.id().to_string()).expect("it writes");
     start_daemon(home, true).await
 }
 
-/// A daemon that finds the guard of the one before it, and neither arms it nor names the server.
+/// Starts a daemon that adopts its predecessor's guard without arming it or giving it the server's
+/// PID.
 async fn next_daemon(home: &Home) -> Child {
     for file in ["arm", "armed", "server"] {
         fs::remove_file(home.path().join(file)).expect("the first has had it");
@@ -66,7 +68,7 @@ async fn the_end_of_the_last_of_the_two_shuts_postgresql_down() {
     }
 }
 
-/// Surus is upgraded in a pause, by whatever means.
+/// Surus may be upgraded during a pause by any means, including killing both processes.
 /// Spec: PA-32.
 #[tokio::test]
 async fn in_a_pause_postgresql_outlives_both() {
@@ -88,7 +90,7 @@ async fn in_a_pause_postgresql_outlives_both() {
     }
 }
 
-/// A guard that holds this server, with a deadline that no test reaches.
+/// Returns a guard that watches this server, with a deadline that no test reaches.
 fn armed_guard(postgres: &Postgres<'_>) -> Guard {
     let guard = guard(postgres.home.path());
     guard.watch(postgres.server.id().cast_signed()).expect("it is told");
@@ -96,7 +98,7 @@ fn armed_guard(postgres: &Postgres<'_>) -> Guard {
     guard
 }
 
-/// Each replacement of a guard would be a failover.
+/// Otherwise every guard replacement would cause a failover.
 #[tokio::test]
 async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     if !is_installed() {
@@ -110,14 +112,16 @@ async fn a_daemon_that_lets_go_of_a_guard_stops_nothing() {
     assert_runs(&postgres, "the daemon lives").await;
 }
 
-/// Copies of the descriptors of a process: they stay open as if its end were held up in the kernel.
+/// Duplicates the guard's descriptors, so that they stay open as if its exit were delayed in the
+/// kernel.
 fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
     let held = guard.hold().expect("a descriptor");
     let all = (0..32).map(|number| pidfd_getfd(&held, number, PidfdGetfdFlags::empty()));
     all.filter(|copy| !matches!(copy, Err(Errno::BADF))).map(|it| it.expect("a copy")).collect()
 }
 
-/// The replaced guard ends after the daemon has let go of it, and is not the last.
+/// The replaced guard exits after the daemon has dropped it, and must not be treated as the last
+/// process.
 #[tokio::test]
 async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     if !is_installed() {
@@ -137,7 +141,7 @@ async fn the_end_of_a_hung_guard_that_was_replaced_stops_nothing() {
     second.end();
 }
 
-/// It ran without them, and nothing said so.
+/// A guard must not silently run without these kernel features.
 #[tokio::test]
 async fn a_guard_tells_what_the_kernel_does_not_give_it() {
     let cases = [
@@ -171,7 +175,7 @@ async fn a_guard_that_is_stopped_keeps_its_deadline() {
     let guard = guard(home.path());
     arm_for(&guard, 1_000);
     let (deadline, watch) = (guard.handle().deadline().expect("it is armed"), Stopwatch::urgent());
-    // Again and again: no single signal may do.
+    // Send SIGSTOP repeatedly, so that resuming the guard once is not enough.
     until("the end", || {
         signal(guard.pid(), Signal::STOP);
         home.processes().is_empty()

@@ -1,4 +1,4 @@
-//! The operations whose calls are refused.
+//! The file operations into which faults are injected.
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -8,24 +8,25 @@ use surus::host::postgres::conf::files::{ConfFiles, Signal};
 use surus::host::postgres::wal::archive_pending::Originals;
 use surus::pure::problem::{Problem, ResultExt};
 
-/// State to compare, by name: files with their text, or what is read from them.
+/// The state to compare, keyed by name: the contents of files, or values derived from them.
 pub type Parts = BTreeMap<String, String>;
 
 pub struct Operation {
     pub prepare: fn(&Server),
-    /// May be done again at any time.
+    /// Runs the operation. It can be repeated at any time.
     pub run: fn(&Server) -> Result<(), Problem>,
     pub parts: fn(&Server) -> Parts,
 }
 
-/// A note of the daemon's own about processes.
+/// Writes one of the daemon's state files about processes.
 const NOTE: Operation = Operation {
     prepare: |server| private_file::write(&server.state_dir.join("note"), "old").expect("written"),
     run: |server| private_file::write(&server.state_dir.join("note"), "new").context("the note"),
     parts: files,
 };
 
-/// The first start of a copy that was recovered: no moment in which it looks like a primary.
+/// Writes the configuration for the first start of a restored data directory. At no point may the
+/// directory look like a primary's.
 const CONF_FILES: Operation = Operation {
     prepare: |server| {
         put(server, "postgresql.conf", "port = 5432\n");
@@ -70,7 +71,8 @@ const RESTORED: Operation = Operation {
     parts: files,
 };
 
-/// The mark of unfinished work has two places, and only what is read from them counts.
+/// The marker for unfinished work is stored in two locations, so only the value read from them is
+/// compared.
 const BEGIN_OF_WORK: Operation = Operation {
     prepare: |server| server.mark_unfinished("copy").expect("marked"),
     run: |server| server.mark_unfinished("move-aside failed /data"),
@@ -83,7 +85,8 @@ const END_OF_WORK: Operation = Operation {
     parts: mark,
 };
 
-/// Marked from its begin to its end: what is left of a cluster never counts as one.
+/// Clears the data directory. It is marked from start to finish, so that a partial directory is
+/// never treated as a cluster.
 const REMOVAL: Operation = Operation {
     prepare: |server| {
         put(server, "PG_VERSION", "15\n");
@@ -100,10 +103,10 @@ const REMOVAL: Operation = Operation {
     },
 };
 
-/// A segment that only this server could archive, and the note that it waits.
+/// A WAL segment that is waiting to be archived and exists only on this server.
 pub const WAITING: &str = "000000010000000000000001";
 
-/// WAL that the archive did not take, kept before its cluster is removed.
+/// Preserves unarchived WAL before its data directory is removed.
 const KEPT_WAL: Operation = Operation {
     prepare: |server| {
         fs::create_dir_all(server.data_dir.join("pg_wal/archive_status")).expect("mkdir");
@@ -121,7 +124,8 @@ const KEPT_WAL: Operation = Operation {
     },
 };
 
-/// Not one of the operations below: tests/postgres/aside.rs sees what is left of a move that is interrupted.
+/// Moves the data directory aside. It is not in `OPERATIONS`, because the PostgreSQL move-aside
+/// tests cover interrupted moves.
 pub const MOVE: Operation = Operation {
     prepare: |server| {
         let (wal, link) = (server.data_dir.with_file_name("wal"), server.data_dir.join("pg_wal"));
@@ -134,8 +138,8 @@ pub const MOVE: Operation = Operation {
     parts: files,
 };
 
-/// The same where the data directory is a mount point, and nothing can be made beside it: an earlier attempt has moved
-/// the first entry to a directory inside.
+/// Like `MOVE`, for a data directory that is a mount point, next to which nothing can be created.
+/// An earlier attempt has already moved the first entry into a subdirectory.
 pub const MOVE_OF_ENTRIES: Operation = Operation {
     prepare: |server| {
         let inside = server.data_dir.join(".surus-aside/pgsql_tmp.data.failed/base");
@@ -148,7 +152,7 @@ pub const MOVE_OF_ENTRIES: Operation = Operation {
     parts: files,
 };
 
-/// Name, operation, and the least number of calls in it that change something.
+/// Each operation with its name and the minimum number of modifying system calls that it makes.
 pub static OPERATIONS: [(&str, Operation, usize); 8] = [
     ("note", NOTE, 3),
     ("conf files", CONF_FILES, 40),

@@ -1,4 +1,5 @@
-//! Checks before anything is done: switchover, failover, reinitialize, restart conditions.
+//! Tests the checks that run before a switchover, failover, reinitialization or conditional
+//! restart.
 use serde_json::{Value, json};
 use surus::pure::cluster::facts::Phase;
 use surus::pure::cluster::facts::sql::Slot;
@@ -29,7 +30,7 @@ fn refused(node: &Node, action: Action, body: Value) -> (u16, String) {
     (answer.code, answer.text)
 }
 
-/// Who is asked | what | the body | the code | the words.
+/// Columns: situation | action | request body | status code | message.
 const REFUSALS: &str = r#"
 leader | failover | {"leader": "pg0"} | 400 | Failover could be performed only to a specific candidate
 leader | switchover | {"candidate": "pg1"} | 400 | Switchover could be performed only from a specific leader
@@ -104,7 +105,7 @@ fn what_passes_becomes_a_request() {
     let named = json!({"leader": "pg0", "candidate": "pg1"});
     let as_switchover = asked(&leader(), Action::Failover, named).expect("accepted");
     assert_eq!(as_switchover.action, Action::Switchover);
-    // Failover may go to an asynchronous member, also without a leader.
+    // A failover may target an asynchronous member, and is also allowed without a leader.
     let node = leader().synchronous(SynchronousMode::On, &["pg1"]);
     assert!(asked(&node, Action::Failover, json!({"candidate": "pg2"})).is_ok());
     let node = replica().leaderless();
@@ -113,13 +114,13 @@ fn what_passes_becomes_a_request() {
     let mut node = leader().standby_cluster();
     node.dynamic.synchronous_mode = SynchronousMode::On;
     assert!(asked(&node, Action::Switchover, json!({"leader": "pg0"})).is_ok());
-    // Who leads is looked at when it is due.
+    // For a scheduled switchover, the leader is checked at the scheduled time.
     let body = json!({"leader": "pg1", "scheduled_at": "2030-01-01T00:00:00+00:00"});
     let scheduled = asked(&leader(), Action::Switchover, body).expect("accepted");
     assert_eq!(scheduled.request.scheduled_at.as_deref(), Some("2030-01-01T00:00:00+00:00"));
 }
 
-/// No operator is asked over REST, and the consumers would have to begin anew.
+/// The REST API cannot prompt an operator, and the consumers would have to resynchronize.
 /// Spec: SL-47.
 #[test]
 fn a_switchover_that_cuts_consumers_off_is_forced_or_refused() {
@@ -164,7 +165,7 @@ fn a_scheduled_switchover_gives_way_to_another_by_order_only() {
     assert!(asked(&node, Action::Switchover, now).is_ok(), "the lead moves before its time");
 }
 
-/// `surus ctl promote-cluster` sends the term in any case.
+/// `surus ctl promote-cluster` always sends this field.
 #[test]
 fn a_remote_that_writes_is_ignored_by_a_plain_yes_only() {
     let mut node = replica().standby_cluster();
@@ -274,7 +275,7 @@ fn restart_conditions_are_compared_with_the_node() {
     assert!(applies(&node, pending));
 }
 
-/// What may be wrong with pg1 while pg0 leads, and shows before pg0 stops.
+/// Gives pg1 a problem that is visible while pg0 is still the running leader.
 fn wrong_with_pg1(fault: &str, node: &mut Node) {
     let facts = &mut node.view.facts.get_mut(&2).expect("pg1 was heard").facts;
     let sql = facts.sql.as_mut().expect("SQL facts");
@@ -302,7 +303,8 @@ fn wrong_with_pg1(fault: &str, node: &mut Node) {
     }
 }
 
-/// The arbiter's decision after pg0 stopped for the request and handed over to pg1.
+/// Returns true if the arbiter would choose pg1 after pg0 has stopped for the request and handed
+/// over to pg1.
 fn arbiter_takes_pg1(node: &Node, request: &FailoverRequest) -> bool {
     let mut cluster = node.view.cluster.clone();
     (cluster.lease, cluster.failover_in_force) = (None, true);
@@ -324,7 +326,8 @@ fn arbiter_takes_pg1(node: &Node, request: &FailoverRequest) -> bool {
     rank(&election, &candidates).0.is_some()
 }
 
-/// A leader stopped for a candidate whose required watchdog was broken, and the arbiter refused it.
+/// A leader must not stop for a candidate that the arbiter then rejects, such as one whose required
+/// watchdog is broken.
 #[test]
 fn whom_rest_accepts_the_arbiter_takes() {
     let faults = [
@@ -369,7 +372,7 @@ fn whom_rest_accepts_the_arbiter_takes() {
     assert_eq!(accepted, lenient, "a leader does not stop for one that lags");
 }
 
-/// Its lease ends by no time, and the request would wait for ever.
+/// The leader's lease does not expire during a pause, so the request would wait forever.
 #[test]
 fn in_a_pause_no_node_takes_over_from_a_silent_leader() {
     let mut node = replica();
@@ -396,7 +399,7 @@ fn only_for_a_leader_that_is_gone_the_operator_may_answer() {
     assert!(said(&node, "pg2").is_err_and(|text| text.contains("waits for pg0")));
     assert_eq!(said(&node, "pg0"), Ok(1));
 
-    // Its lease is over, and it may go on by `failsafe_mode`.
+    // The leader's lease has expired, but it may still be running under `failsafe_mode`.
     let decision = |winner: Option<&str>| {
         let (winner, at) = (winner.map(str::to_owned), String::new());
         Decision { epoch: 1, winner, reason: String::new(), verdicts: Vec::new(), at }

@@ -1,4 +1,4 @@
-//! Patroni's interfaces against views that are built by hand.
+//! Tests the Patroni-compatible interfaces against manually constructed views.
 mod actions;
 mod anonymous;
 mod audit;

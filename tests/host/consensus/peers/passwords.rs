@@ -1,4 +1,4 @@
-//! Who is let in by `raft.password`, and confirmed.
+//! Tests which peers `raft.password` admits and which are confirmed.
 use std::io::{Read, Write};
 
 use super::*;
@@ -13,7 +13,7 @@ async fn the_same_password_lets_in() {
     assert_eq!(b.expect_frame().await, (1, Frame::Peer(b"{}".to_vec())));
 }
 
-/// While the password is changed, each node with both words talks to those that know either.
+/// During a password change, a node with both passwords can connect to nodes that have either one.
 /// Spec: SEC-13.
 #[tokio::test]
 async fn the_password_of_before_is_proved_and_accepted_as_well() {
@@ -32,8 +32,8 @@ async fn the_password_of_before_is_proved_and_accepted_as_well() {
     assert!(a.expect_refused().await.contains("passwords"));
 }
 
-/// A peer that was let in by a password that counts no more has to prove the present one, whichever side dialled; also
-/// where both had counted for a while.
+/// A peer admitted with a password that is no longer valid must authenticate with the current one,
+/// regardless of which side dialed. This also applies if both passwords were valid for a while.
 #[tokio::test]
 async fn a_changed_password_ends_the_connections_of_the_old_one() {
     let old = &["batman"][..];
@@ -53,7 +53,7 @@ async fn a_changed_password_ends_the_connections_of_the_old_one() {
     }
 }
 
-/// Kinds of the frames that come until the connection ends.
+/// Returns the types of the frames received until the connection closes.
 fn kinds(socket: &mut std::net::TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     socket.read_to_end(&mut all).ok();
@@ -65,7 +65,8 @@ fn kinds(socket: &mut std::net::TcpStream) -> Vec<u8> {
     kinds
 }
 
-/// An acceptor proves nothing before the dialler has: nobody can try passwords at home.
+/// The acceptor authenticates itself only after the dialer has, which prevents offline password
+/// guessing.
 /// Spec: SEC-6.
 #[tokio::test]
 async fn an_acceptor_answers_only_a_right_proof() {
@@ -88,8 +89,8 @@ async fn an_acceptor_answers_only_a_right_proof() {
     assert_eq!(answers(Some(vec![0; 32])).await.expect("it ends"), [1, 4], "then a refusal");
 }
 
-/// Whoever knows the password may greet under any id; what it says is not confirmed, and what the
-/// real one says is.
+/// A node that knows the password can claim any ID in its handshake. Its messages are unconfirmed,
+/// whereas those of the real node are confirmed.
 /// Spec: SEC-9.
 #[tokio::test]
 async fn only_who_answers_at_the_dialled_address_is_confirmed() {
@@ -116,7 +117,7 @@ async fn only_who_answers_at_the_dialled_address_is_confirmed() {
     }
 }
 
-/// A node without a password and without partners lets nobody in.
+/// A node without a password and without partners admits no peer.
 /// Spec: SEC-5.
 #[tokio::test]
 async fn without_a_password_a_node_alone_lets_nobody_in() {

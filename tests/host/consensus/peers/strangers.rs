@@ -1,4 +1,4 @@
-//! What strangers can do at the Raft port.
+//! Tests what unauthenticated clients can do on the Raft port.
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use surus::host::peer::STRANGERS_MAX;
 
 use super::*;
 
-/// What a stranger does with a plain socket; answers when the node hung up.
+/// Sends raw bytes over a plain socket and returns the time until the node closes the connection.
 fn knock(addr: SocketAddr, bytes: Vec<u8>) -> tokio::task::JoinHandle<Duration> {
     tokio::task::spawn_blocking(move || {
         let mut socket = std::net::TcpStream::connect(addr).expect("it listens");
@@ -39,7 +39,8 @@ async fn garbage_and_silence_end_in_time_and_disturb_nobody() {
     assert_eq!(b.expect_frame().await, (1, Frame::Raft(vec![1])));
     for (number, stranger) in strangers.into_iter().enumerate() {
         let took = stranger.await.expect("the stranger ends");
-        // A node waits no longer for one that it has dialled either: a daemon that hangs holds up the next attempt.
+        // The same timeout applies to outgoing connections, where a hung daemon would delay the
+        // next attempt.
         let limit = Duration::from_secs(if number == 0 { 3 } else { 0 });
         assert!(took < limit + Duration::from_secs(2), "stranger {number}: {took:?}");
     }
@@ -74,7 +75,7 @@ async fn strangers_that_greeted_share_few_places() {
     while !b.expect_refused().await.contains(&full) {}
 }
 
-/// In a large cluster each node dials all others, and is dialled by them.
+/// In a large cluster, each node dials all other nodes and is dialed by them.
 #[tokio::test]
 async fn nodes_of_a_host_that_is_dialled_are_no_strangers() {
     let mut b = node(1).await;

@@ -1,4 +1,4 @@
-//! Hosts that are gone without a word: no connection to them may stay.
+//! Tests that no connection to a host that disappeared silently stays open.
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 
@@ -11,11 +11,12 @@ fn port_of(address: Option<SocketAddrAny>) -> Option<u16> {
     SocketAddr::try_from(address?).ok().map(|at| at.port())
 }
 
-/// This process's ends of the connections to the listener at this port.
+/// Returns this process's sockets for the connections to the listener on this port.
 fn ends(port: u16) -> Vec<BorrowedFd<'static>> {
     let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc").flatten();
     let numbers = open.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    // SAFETY: it is only asked for what it is; one that has been closed meanwhile gives an error.
+    // SAFETY: the descriptor is only queried. If it has been closed in the meantime, the query
+    // returns an error.
     let all = numbers.map(|number| unsafe { BorrowedFd::borrow_raw(number) });
     let is_end = |end: &BorrowedFd| {
         let peer = port_of(getpeername(end).ok().flatten());
@@ -24,8 +25,8 @@ fn ends(port: u16) -> Vec<BorrowedFd<'static>> {
     all.filter(is_end).collect()
 }
 
-/// Else the kernel repeats what was sent before a network was cut, after pauses of up to two
-/// minutes, and a member stays away that long after the network is back.
+/// Otherwise the kernel retransmits data sent before a partition with a backoff of up to two
+/// minutes, and the member stays disconnected for that long after the network has recovered.
 #[tokio::test]
 async fn both_ends_give_up_a_host_that_is_silent() {
     let (mut a, b) = (node(1).await, node(2).await);
