@@ -1,4 +1,4 @@
-//! The Raft log and the journal against a model, and against files that rot.
+//! Tests the Raft log and the journal against a model and against file corruption.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// Entries from `back` before the end on, with this many bytes each.
+    /// Appends entries of `size` bytes each, starting `back` entries before the end.
     Append {
         back: u64,
         count: u64,
@@ -20,18 +20,18 @@ enum Op {
         size: usize,
     },
     HardState(Vec<u8>),
-    /// An own snapshot: everything but the last `keep` entries goes.
+    /// Takes a local snapshot and deletes all but the last `keep` entries.
     Compact {
         keep: u64,
         size: usize,
     },
-    /// A leader's snapshot replaces the log, which goes on after a gap.
+    /// Replaces the log with a leader's snapshot. The log continues after a gap.
     Restore {
         gap: u64,
     },
     Identity(u64),
     Close,
-    /// kill -9: the files as the kernel has them, without any goodbye.
+    /// Simulates `kill -9`: the files stay as the kernel has them, without a clean shutdown.
     Kill,
 }
 
@@ -183,7 +183,7 @@ fn what_does_not_continue_the_log_is_refused_and_changes_nothing() {
     assert_eq!(loaded.entries.iter().map(|e| e.0).collect::<Vec<_>>(), [5, 6, 7]);
 }
 
-/// As after a leader's snapshot, which no entry follows yet.
+/// This is the state after a leader's snapshot is installed and before the next entry arrives.
 #[test]
 fn a_log_without_entries_after_its_snapshot_is_whole() {
     let home = TempDir::new().expect("a directory");
@@ -219,7 +219,8 @@ fn a_second_process_is_told_and_an_older_file_is_found_out() {
     assert!(e.to_string().contains("1 acknowledged writes are missing"), "{e}");
 }
 
-/// Without the count, what is older than it was could not be told from what is whole.
+/// Without the count of acknowledged writes, an outdated log cannot be distinguished from a
+/// complete one.
 #[test]
 fn a_log_whose_count_is_missing_or_cut_short_is_refused() {
     let home = TempDir::new().expect("a directory");
@@ -259,7 +260,7 @@ fn the_journal_keeps_the_last_records_of_each_machine() {
     assert_eq!(journal.last_n("node", 10_000).expect("read").len() as u64, RECORDS_MAX);
     assert_eq!(journal.last("promote").expect("read"), Some((1, json!("x".repeat(20_000)))));
     assert_eq!(journal.last("demote").expect("read"), None);
-    // A machine that begins again may count from the beginning.
+    // A restarted machine may restart its sequence numbers.
     journal.append("node", 0, &json!(null)).expect("it writes");
     assert_eq!(seqs(journal.last_n("node", 2).expect("read")), [last, 0]);
     drop(journal);
@@ -286,7 +287,8 @@ fn a_damaged_journal_is_moved_aside() {
     assert_eq!(entries, 2, "the old one is still there");
 }
 
-/// One that is in use, or cannot be opened just now, still says what its flows have begun.
+/// A journal that is in use or temporarily cannot be opened still records what its flows have
+/// started.
 #[test]
 fn only_a_damaged_journal_is_moved_aside() {
     let home = TempDir::new().expect("a directory");
@@ -313,7 +315,7 @@ fn fill_log(path: &Path) {
     log.write_identity(&Identity { raft_id: 7, ..Identity::default() }).expect("it writes");
 }
 
-/// The files of a database and their bytes, once nobody writes them any more.
+/// Returns the names and contents of the files of a database that is no longer being written.
 fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let list = fs::read_dir(path).expect("it can be read").flatten();
     list.filter(|entry| entry.path().is_file())
@@ -322,7 +324,7 @@ fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         .collect()
 }
 
-/// A bit of every file, here and there, flips: it is found at open, or it changed nothing.
+/// Flips single bits throughout every file. Each flip must be detected on open or have no effect.
 #[test]
 fn a_flipped_bit_is_found_or_harmless_and_never_a_panic() {
     let home = TempDir::new().expect("a directory");

@@ -1,4 +1,5 @@
-//! The daemon as a service of systemd's: what it tells, by the variables that systemd gives it, and how it ends.
+//! Tests the daemon as a systemd service: the notifications that it sends based on systemd's
+//! environment variables, and how it exits.
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
@@ -11,14 +12,14 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ports::free_ports;
 
-/// The next message; `None`: none comes in time.
+/// Returns the next notification, or `None` on timeout.
 fn told(at: &UnixDatagram) -> Option<String> {
     let mut message = [0; 200];
     let length = at.recv(&mut message).ok()?;
     Some(String::from_utf8_lossy(&message[..length]).into_owned())
 }
 
-/// Writes the file of a witness, with more keys in its section `raft`.
+/// Writes the configuration file of a witness, with additional keys in its `raft` section.
 fn write_file(place: &Path, ports: &[u16], more: &str) {
     let text = format!(
         "scope: s\nname: w\nrestapi: {{listen: '127.0.0.1:{}'}}\n\
@@ -30,7 +31,8 @@ fn write_file(place: &Path, ports: &[u16], more: &str) {
     fs::write(place.join("surus.yml"), text).expect("written");
 }
 
-/// The daemon of that file, and where systemd listens to it.
+/// Returns the command that runs the daemon with that configuration file, and the socket that
+/// receives its notifications.
 fn service(place: &Path) -> (Command, UnixDatagram) {
     let socket = place.join("notify");
     let at = UnixDatagram::bind(&socket).expect("a socket");
@@ -41,7 +43,7 @@ fn service(place: &Path) -> (Command, UnixDatagram) {
     (service, at)
 }
 
-/// What comes within half a minute.
+/// Polls for up to 30 seconds and returns the first result.
 fn in_time<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     (0..3000).find_map(|_| {
         std::thread::sleep(Duration::from_millis(10));
@@ -49,7 +51,7 @@ fn in_time<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     })
 }
 
-/// Else systemd ends each of its starts after a minute and a half, or a healthy daemon again and again.
+/// Otherwise systemd would abort every start after 90 seconds, or repeatedly kill a healthy daemon.
 /// Spec: PR-18.
 #[test]
 fn a_service_tells_that_it_is_ready_and_that_it_works() {
@@ -64,7 +66,8 @@ fn a_service_tells_that_it_is_ready_and_that_it_works() {
     assert_eq!(ended.code(), Some(0));
 }
 
-/// Nothing ends a thread that a disk holds up, and the host may have to be restarted for that very disk.
+/// A thread that is blocked on a disk cannot be terminated, and that same disk may be the reason
+/// for rebooting the host.
 #[test]
 fn a_daemon_ends_without_a_thread_that_hangs() {
     let place = tempfile::tempdir().expect("a directory");
@@ -77,7 +80,8 @@ fn a_daemon_ends_without_a_thread_that_hangs() {
     let ready = told(&at);
     write_file(place.path(), &ports, &format!("{outside}, token_file: {}", hangs.display()));
     kill_process(Pid::from_child(&daemon), Signal::HUP).expect("it is sent");
-    // It can be opened while a thread reads it, which waits for the rest from then on.
+    // Opening the FIFO succeeds once a thread is reading it. That thread then blocks waiting for
+    // data.
     let mut writer = File::options();
     writer.write(true).custom_flags(libc::O_NONBLOCK);
     let read = in_time(|| writer.open(&hangs).ok());

@@ -1,6 +1,8 @@
-//! A file that cannot be read is not absent: nothing is written in its place, removed, or taken for new.
+//! Tests that an unreadable file is not treated as absent: it is not overwritten, removed or
+//! assumed to be new.
 //!
-//! A link that leads to itself stands for every such failure; it works for root, too.
+//! A symlink that points to itself stands in for every such failure, because even root cannot read
+//! it.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -28,7 +30,7 @@ fn server(dir: &Path) -> Server {
     }
 }
 
-/// Puts something there that exists and cannot be read.
+/// Creates an entry at `path` that exists but cannot be read.
 fn spoil(path: PathBuf) -> PathBuf {
     symlink(&path, &path).expect("symlink");
     path
@@ -91,7 +93,8 @@ fn original_configuration_is_kept() {
     assert!(is_untouched(&base));
 }
 
-/// pg_controldata that is killed, or finds no descriptor, has judged no cluster.
+/// A pg_controldata that is killed or runs out of file descriptors proves nothing about the data
+/// directory.
 #[tokio::test]
 async fn data_is_not_broken_because_it_could_not_be_looked_at() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -110,7 +113,7 @@ async fn data_is_not_broken_because_it_could_not_be_looked_at() {
     let found = server.inspect().await.expect("the file can be read: it is what is broken");
     assert!(found.data.to_string().contains("broken"), "{}", found.data);
     fs::remove_file(&control).expect("remove");
-    // It is there, and what it holds cannot be had.
+    // The control file exists, but its content cannot be read.
     fs::create_dir(&control).expect("mkdir");
     assert!(server.inspect().await.is_err());
     fs::remove_dir(&control).expect("remove");

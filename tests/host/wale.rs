@@ -1,6 +1,6 @@
-//! `surus wale-restore`: what it asks WAL-E, when it restores, and how it ends. WAL-E itself is
-//! played by a script that says what a real one was recorded to say; the real one builds a replica in
-//! tests/cluster/wale.rs.
+//! Tests `surus wale-restore`: how it invokes WAL-E, when it restores, and its exit codes. A script
+//! simulates WAL-E by replaying recorded output. The cluster tests build a replica with the real
+//! WAL-E.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl Place {
     fn run_at(&self, envdir: &Path, connstring: &str, more: &[&str]) -> i32 {
         let _ = fs::remove_file(self.path("asked"));
         let path = format!("{}:/usr/bin:/bin", self.path("bin").display());
-        // As below a service manager that ignores SIGCHLD: exit codes must arrive all the same.
+        // Simulates a service manager that ignores SIGCHLD. Exit codes must still be collected.
         let mut surus = Command::new("env");
         surus.args(["--ignore-signal=CHLD", env!("CARGO_BIN_EXE_surus")]);
         surus.arg("wale-restore").args(["--scope=demo", "--role=replica", "--retries=1"]);
@@ -80,7 +80,7 @@ fn a_near_backup_is_fetched_and_a_far_one_not() {
     assert!(asked.ends_with(&format!("backup-fetch {} LATEST\n", place.path("data").display())));
     let wal = place.path("data/pg_wal");
     assert!(wal.is_dir() && !wal.is_symlink(), "a broken link became a directory");
-    // 300 MiB are 30 percent of this backup.
+    // 300 MiB is 30 percent of this backup.
     for (megabytes, code) in [(299, 0), (300, 2)] {
         fs::write(place.path("distance"), (megabytes << 20_u64).to_string()).expect("write");
         assert_eq!(place.run(&[]), code, "{megabytes} MiB");
@@ -93,7 +93,7 @@ fn a_near_backup_is_fetched_and_a_far_one_not() {
     assert_eq!(place.run(&[]), 7, "the fetch's own code");
 }
 
-/// The kernel kills it when memory runs out, for example: what it left is half a cluster.
+/// The OOM killer may terminate the fetch, for example, which leaves an incomplete data directory.
 #[test]
 fn a_fetch_that_was_killed_has_restored_nothing() {
     let place = Place::new();

@@ -1,4 +1,4 @@
-//! A daemon that root has started, and the account that it goes on as.
+//! Tests which OS user a daemon switches to after being started by root.
 use std::fs::{self, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
@@ -10,8 +10,9 @@ use surus::host::os::account::Account;
 
 use crate::ports::free_ports;
 
-/// What `look` sees of the daemon of this state directory below /proc, once its REST interface is there. As in most
-/// shells, it may lock little memory at its start.
+/// Starts a daemon with this state directory, waits for its REST API, and returns the result of
+/// `inspect` on its /proc directory. The daemon starts with a low locked-memory limit, as in most
+/// shells.
 fn seen<T>(place: &Path, state: &Path, look: impl FnOnce(&Path) -> T) -> T {
     let ports = free_ports(2);
     let text = format!(
@@ -37,7 +38,7 @@ fn seen<T>(place: &Path, state: &Path, look: impl FnOnce(&Path) -> T) -> T {
     seen
 }
 
-/// The first number behind this name in a file of a process.
+/// Returns the first number after `name` in a file under /proc.
 fn number(file: &Path, name: &str) -> Option<u64> {
     let text = fs::read_to_string(file).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -48,15 +49,16 @@ fn uid(process: &Path) -> Option<u64> {
     number(&process.join("status"), "Uid:")
 }
 
-/// True where root may raise limits, and spare a process when memory runs out (CAP_SYS_RESOURCE).
+/// Returns true if root may raise resource limits and protect a process from the OOM killer
+/// (CAP_SYS_RESOURCE).
 fn may_raise_limits() -> bool {
     let tries = "ulimit -l 65536 && echo -900 > /proc/self/oom_score_adj";
     let tried = Command::new("sh").args(["-c", tries]).stderr(Stdio::null()).status();
     tried.expect("it runs").success()
 }
 
-/// Nothing that others send reaches root then. The account could not give its guard the rights to stay in memory: it
-/// would be late for its deadline. Promise P1.
+/// After the switch, no remote input reaches root. The unprivileged user could not give the guard
+/// the right to stay in memory, without which the guard could miss its deadline (promise P1).
 /// Spec: SEC-30.
 #[test]
 fn the_owner_of_its_state_runs_a_daemon_that_root_has_started() {

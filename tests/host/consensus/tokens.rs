@@ -1,5 +1,5 @@
-//! A node joins by a token: the members let it in once, it trusts no other node, and each token
-//! that does not count is refused with its reason.
+//! Tests joining with a token. The members admit the node once, the node trusts only members, and
+//! each invalid token is rejected with a reason.
 use std::time::Duration;
 
 use surus::host::os::clock;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::keys::{keys, log, public, turned_away};
 use super::peers::{Node, hello, local, node_with};
 
-/// A token of the member 1, whose key is made of 1.
+/// Returns a token issued by member 1, whose key is derived from the seed 1.
 pub fn token(secret: u8) -> JoinToken {
     JoinToken::new([secret; 16], &[public(1).0], Vec::new())
 }
@@ -24,7 +24,7 @@ fn key_of(token: &JoinToken) -> NodeKey {
     OwnKeys::of_token(token).expect("a key").present().expect("one")
 }
 
-/// The log of the member 1, which knows this token.
+/// Returns the cluster state of member 1, which contains this token.
 pub fn log_with(change: impl FnOnce(&mut IssuedToken)) -> ClusterState {
     let key = key_of(&token(7));
     let mut issued =
@@ -33,7 +33,7 @@ pub fn log_with(change: impl FnOnce(&mut IssuedToken)) -> ClusterState {
     ClusterState { tokens: vec![issued], ..log(&[(1, 1)]) }
 }
 
-/// The member 1, which has a password.
+/// Starts member 1, which has a password.
 pub async fn member(log: &ClusterState) -> Node {
     let node = node_with(hello(1), Some("a word that no other node has"), 0).await;
     node.peers.set_keys(keys(&[1]));
@@ -41,7 +41,7 @@ pub async fn member(log: &ClusterState) -> Node {
     node
 }
 
-/// The node 2, which has no password.
+/// Starts node 2, which has no password.
 pub async fn joiner(token: Option<JoinToken>) -> Node {
     let spawned = Peers::spawn(&local(0), hello(2), Access::Members(token)).await;
     let (peers, events) = spawned.expect("it binds");
@@ -64,7 +64,7 @@ async fn a_token_lets_in_a_node_without_the_password_in_both_directions() {
         _ => None,
     });
     assert_eq!(proved.await, Some(key_of(&token(7))));
-    // It is let in, which spends the token: the connection stands.
+    // Admitting the node uses up the token. The connection must stay open.
     let mut after =
         ClusterState { tokens: log_with(|token| token.uses = 0).tokens, ..log(&[(1, 1), (2, 2)]) };
     member.peers.set_known_keys(after.known_keys());
@@ -82,7 +82,7 @@ async fn each_token_that_does_not_count_is_refused_with_its_reason() {
     type Change = fn(&mut IssuedToken);
     let cases: [(Change, &str); 5] = [
         (|token| token.until_s = 1000, "expired at 1970-01-01T00:16:40Z"),
-        // Later than any time that is counted from the start of this machine.
+        // This time is later than any time measured from this machine's boot.
         (|token| token.until_s = clock::epoch_s() - 60, "expired at 2"),
         (|token| token.uses = 0, "was used already"),
         (|token| token.revoked = true, "was revoked"),
@@ -97,8 +97,8 @@ async fn each_token_that_does_not_count_is_refused_with_its_reason() {
     }
 }
 
-/// Another cluster at the same address, or a relay in between, gets nothing from a joining node but
-/// the connection.
+/// A joining node sends nothing beyond the connection setup to another cluster at the same address
+/// or to a relay in between.
 /// Spec: SEC-12.
 #[tokio::test]
 async fn a_joining_node_greets_only_members() {
@@ -115,7 +115,7 @@ async fn a_joining_node_greets_only_members() {
         _ => None,
     });
     assert!(timeout(Duration::from_millis(500), greeted).await.is_err(), "it was told something");
-    // Nor does it let in a node that dials it.
+    // The joining node does not admit a non-member that connects to it either.
     other.peers.set_targets(vec![joiner.addr.clone()]);
     assert!(turned_away(&mut other).await.contains("no raft.password in common"));
 }
@@ -135,7 +135,7 @@ async fn a_token_of_a_cluster_with_another_scope_names_both() {
     );
 }
 
-/// Without a token and without the password only the log's members are let in.
+/// Without a token or the password, only members recorded in the Raft log are admitted.
 /// Spec: SEC-11, SEC-12.
 #[tokio::test]
 async fn members_know_each_other_by_their_keys_alone() {
@@ -153,7 +153,8 @@ async fn members_know_each_other_by_their_keys_alone() {
     assert!(member.expect_refused().await.contains("no raft.password in common"));
 }
 
-/// A process that hangs up on TLS is dialled in plain text, as nodes of before are.
+/// If a peer closes the connection during the TLS handshake, it is redialed in plain text, like a
+/// node of an older version.
 #[tokio::test]
 async fn a_joining_node_says_nothing_in_plain_text() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
@@ -168,7 +169,7 @@ async fn a_joining_node_says_nothing_in_plain_text() {
     assert!(said.is_empty(), "{} bytes", said.len());
 }
 
-/// The key that a member had when the token was made may be in other hands by now.
+/// The key that a member had when the token was issued may have been compromised since.
 #[tokio::test]
 async fn a_node_that_has_joined_goes_by_the_log_alone() {
     let joined = joiner(Some(token(7))).await;
@@ -185,7 +186,7 @@ async fn a_node_that_has_joined_goes_by_the_log_alone() {
     assert!(told.contains("no raft.password in common"), "{told}");
 }
 
-/// The node is no member, and a member that believed it would end.
+/// The node is not a member, and a member that believed its later cluster epoch would exit.
 #[tokio::test]
 async fn a_node_with_a_token_alone_leaves_no_member_behind() {
     let mut member = member(&log_with(|_| {})).await;

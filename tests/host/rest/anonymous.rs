@@ -1,4 +1,4 @@
-//! What the REST interface gives those who have no password.
+//! Tests what the REST API exposes to unauthenticated clients.
 use std::io::Read;
 use std::net::TcpStream;
 use std::process::Command;
@@ -10,7 +10,7 @@ use surus::pure::config::{Credentials, Secret, ServerTls};
 use super::live::Live;
 use super::node::{LOGIN, leader};
 
-/// A connection that never begins its TLS handshake costs a slot, as any other does.
+/// A connection that never starts its TLS handshake occupies a slot like any other connection.
 /// Spec: SEC-41.
 #[test]
 fn connections_count_before_their_tls_handshake() {
@@ -29,8 +29,9 @@ fn connections_count_before_their_tls_handshake() {
     assert_eq!(closed, Some(wanted), "one address has 128 slots, this host's included");
 }
 
-/// Opens so many connections that say nothing, and waits until as many as `wanted` are closed; the number of those that
-/// are. `None`: it took too long, and the server gives up a handshake after three seconds.
+/// Opens `count` idle connections, waits until the server has closed `wanted` of them, and returns
+/// the number closed. Returns `None` if the attempt took too long to be meaningful, because the
+/// server times out a handshake after three seconds.
 fn closed_of(count: usize, port: u16, wanted: usize) -> Option<usize> {
     let (began, limit) = (Instant::now(), Duration::from_millis(2_500));
     let connect = |_| TcpStream::connect(("127.0.0.1", port)).expect("it listens");
@@ -43,17 +44,18 @@ fn closed_of(count: usize, port: u16, wanted: usize) -> Option<usize> {
     while closed() < wanted && began.elapsed() < limit {
         std::thread::sleep(Duration::from_millis(10));
     }
-    std::thread::sleep(Duration::from_millis(300)); // for one too many
+    std::thread::sleep(Duration::from_millis(300)); // catches an extra close
     let closed = closed();
     if began.elapsed() < limit {
         return Some(closed);
     }
     drop(silent);
-    std::thread::sleep(Duration::from_secs(1)); // their places are free again
+    std::thread::sleep(Duration::from_secs(1)); // lets the server free the slots
     None
 }
 
-/// Who reads the configuration without the password gets no secret, and cannot write the gap back.
+/// An unauthenticated client reads the configuration with its secrets redacted. The redacted value
+/// cannot be written back.
 /// Spec: SEC-34.
 #[test]
 fn the_configuration_shows_its_secrets_to_who_has_the_password() {
@@ -87,7 +89,7 @@ fn the_configuration_shows_its_secrets_to_who_has_the_password() {
     }
 }
 
-/// A page of another site sends what the browser knows: its requests are refused by where they come from.
+/// A cross-site request carries the browser's credentials, so it is rejected based on its origin.
 /// Spec: SEC-27.
 #[test]
 fn a_page_of_another_site_changes_nothing() {
@@ -113,7 +115,7 @@ fn a_page_of_another_site_changes_nothing() {
     assert_eq!(reload(&here, &here, "application/json"), 202);
 }
 
-/// Whoever looks for a way in is not told that the password is short.
+/// An attacker must not learn that the password is short.
 /// Spec: CON-18, SEC-13.
 #[test]
 fn weak_passwords_are_named_to_who_has_the_password() {
@@ -126,7 +128,7 @@ fn weak_passwords_are_named_to_who_has_the_password() {
     assert!(body.contains("short_password"), "{body}");
 }
 
-/// Alerts come from there.
+/// Alerts are based on this metric.
 /// Spec: SEC-25.
 #[test]
 fn wrong_passwords_are_counted_in_the_metrics() {
@@ -141,7 +143,8 @@ fn wrong_passwords_are_counted_in_the_metrics() {
     assert!(count() > before);
 }
 
-/// A monitoring system with the password of before would lock out the operators of its host.
+/// Otherwise a monitoring system with an outdated password would lock out the operators on its
+/// host.
 #[test]
 fn a_configuration_without_secrets_is_read_without_a_password() {
     let mut node = leader().with_password();
@@ -154,7 +157,7 @@ fn a_configuration_without_secrets_is_read_without_a_password() {
     assert_eq!(live.send("POST", "/reload", LOGIN, "").0, 202);
 }
 
-/// The login of a monitoring system lies in more places than an admin's.
+/// The credentials of a monitoring system are stored in more places than those of an administrator.
 /// Spec: SEC-26, SEC-34.
 #[test]
 fn only_an_admin_reads_secrets_and_what_is_weak() {
@@ -186,8 +189,8 @@ fn only_an_admin_reads_secrets_and_what_is_weak() {
     }
 }
 
-/// Where no password is asked for, this host reads everything, and so would a page in its browser: the name of any site
-/// can lead here.
+/// If no password is configured, local clients can read everything. A web page in a local browser
+/// could do the same, because any site's host name can resolve to this host.
 /// Spec: SEC-27, SEC-34.
 #[test]
 fn a_page_of_another_site_reads_no_secret() {
@@ -207,7 +210,7 @@ fn a_page_of_another_site_reads_no_secret() {
     assert_eq!(get("/snapshot", "other.example"), (421, false));
 }
 
-/// Each user does what its role allows; a refusal names the role that it takes.
+/// Each user can do what its role allows. A rejection names the required role.
 /// Spec: SEC-26.
 #[test]
 fn users_of_the_interface_have_their_rights() {

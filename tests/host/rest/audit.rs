@@ -1,4 +1,4 @@
-//! What operators ask for is kept with who, from where, and what came of it.
+//! Tests that operator requests are audited with their user, source address and result.
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
@@ -12,7 +12,7 @@ use surus::pure::postgres::wal::lsn::Lsn;
 use super::live::Live;
 use super::node::{LOGIN, leader};
 
-/// Those of operators, once there are so many.
+/// Returns the operator events, after waiting until there are at least `count`.
 pub fn events(live: &Live, count: usize) -> Vec<Value> {
     let begun = Instant::now();
     loop {
@@ -26,7 +26,8 @@ pub fn events(live: &Live, count: usize) -> Vec<Value> {
     }
 }
 
-/// The refused requests that this directory has, once there are so many.
+/// Returns the rejected requests in the audit file in `data_dir`, after waiting until there are at
+/// least `count`.
 fn refusals(place: &Path, count: usize) -> Vec<Value> {
     let text = || std::fs::read_to_string(place.join("audit.jsonl")).unwrap_or_default();
     let begun = Instant::now();
@@ -70,7 +71,8 @@ fn changes_are_kept_for_all_and_refusals_here() {
     assert_eq!(lines.iter().map(told).collect::<Vec<_>>(), wanted);
 }
 
-/// Without a majority a node is restarted all the same, and only its own file can tell who did that.
+/// A node can be restarted without a quorum. Only its local audit file then records who requested
+/// the restart.
 /// Spec: SEC-36.
 #[test]
 fn what_the_log_does_not_take_is_kept_here() {
@@ -83,7 +85,7 @@ fn what_the_log_does_not_take_is_kept_here() {
     assert_eq!((&kept[0]["by"], &kept[0]["what"]), (&json!("admin"), &json!("POST /restart")));
 }
 
-/// From an answer alone its record is found, with the client that asked.
+/// The response alone is enough to find the audit record and the client that sent the request.
 /// Spec: SEC-36.
 #[test]
 fn an_answer_names_its_record() {
@@ -104,7 +106,7 @@ fn an_answer_names_its_record() {
     assert_eq!(id("GET /patroni", ""), None);
 }
 
-/// A leader that was chosen is in PostgreSQL's history, too, once it is promoted.
+/// Once promoted, an elected leader also appears in PostgreSQL's timeline history.
 #[test]
 fn events_are_told_once_and_in_their_order() {
     let at = |minute: u32| format!("2026-11-22T07:{minute:02}:00+00:00");
@@ -126,7 +128,7 @@ fn events_are_told_once_and_in_their_order() {
     assert_eq!(told.collect::<Vec<_>>(), [1, 5, 8].map(at));
 }
 
-/// Names of operators and where they sit help who looks for a way in.
+/// Operator names and addresses are useful to an attacker.
 /// Spec: SEC-36, SEC-34.
 #[test]
 fn events_are_for_who_has_the_password() {
@@ -139,7 +141,7 @@ fn events_are_for_who_has_the_password() {
     assert!(whole.contains("\"by\": \"admin\", \"from\": \"127.0.0.1\""), "{whole}");
 }
 
-/// Who resets the connection at once would else leave no trace.
+/// Otherwise a client that resets the connection immediately would leave no trace.
 /// Spec: SEC-36.
 #[test]
 fn a_change_is_kept_although_its_client_is_gone() {

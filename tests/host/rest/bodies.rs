@@ -1,4 +1,4 @@
-//! Bodies compared as bytes with what Patroni answered.
+//! Compares response bodies byte for byte with Patroni's responses.
 use serde_json::{Value, json};
 use surus::pure::cluster::facts::sql::Slot;
 use surus::pure::cluster::state::{FailoverRequest, Failsafe, HistoryRow, Initialize};
@@ -13,7 +13,7 @@ use surus::pure::view::{Promises, WatchdogView};
 use super::metrics::metric;
 use super::node::{LEADER_LSN, NOW, Node, leader, replica};
 
-/// The body of `/patroni` without our own last key.
+/// Returns the body of `/patroni` without the trailing `surus` key.
 fn body(node: &Node) -> String {
     let mut body = status::body(&node.snapshot());
     let keys: Vec<_> = body.as_object().expect("an object").keys().cloned().collect();
@@ -64,7 +64,8 @@ fn a_node_without_an_answer_says_what_it_knows() {
     assert!(body(&replica().stale()).contains(r#""cluster_unlocked": true"#));
 }
 
-/// Which server a scheduled restart is about stands where Patroni has it: with the members of the cluster.
+/// As in Patroni, the postmaster start time of a scheduled restart appears only in the cluster's
+/// member entries.
 /// Spec: PR-1, SD-7.
 #[test]
 fn pending_and_scheduled_restarts_are_shown() {
@@ -84,7 +85,7 @@ fn pending_and_scheduled_restarts_are_shown() {
     assert!(key.contains(&format!(r#""scheduled_restart":{schedule}"#)), "{key}");
 }
 
-/// Patroni's own members, and scripts, wait for it.
+/// Patroni members and scripts wait for this flag.
 /// Spec: PA-17.
 #[test]
 fn a_member_that_follows_a_pause_says_so_in_its_key() {
@@ -118,7 +119,7 @@ fn the_watchdog_is_shown_with_its_last_feed() {
     assert!(open.contains("surus_watchdog_open{scope=\"batman\",name=\"pg0\"} 1"), "{open}");
 }
 
-/// A standby that restores from an archive has a walreceiver that never received anything.
+/// A standby that restores from an archive has a walreceiver that has never received anything.
 #[test]
 fn a_replica_without_a_stream_has_received_what_it_replayed() {
     let mut node = replica();
@@ -127,7 +128,8 @@ fn a_replica_without_a_stream_has_received_what_it_replayed() {
     assert_eq!(metric(&node, "patroni_xlog_received_location").as_deref(), Some("67108960"));
 }
 
-/// `surus ctl pause` waits for the members that were heard seconds ago, and people read the rest.
+/// `surus ctl pause` waits for the members that were reachable a few seconds ago. The other values
+/// are for human readers.
 #[test]
 fn ages_are_told_in_seconds_and_a_deadline_from_now_on() {
     let mut node = leader();
@@ -204,7 +206,7 @@ fn what_a_member_says_of_itself_is_passed_on() {
     assert_eq!(said(&node), json!(["why"]));
 }
 
-/// Until it writes nobody may follow it without a majority.
+/// Until the leader accepts writes, no member may follow it without a quorum.
 /// Spec: FS-5.
 #[test]
 fn a_leader_that_is_not_promoted_yet_stands_alone_in_failsafe() {
@@ -262,7 +264,7 @@ fn status_names_the_leaders_slots_and_the_leader_itself() {
     assert_eq!(status(&node.down(PgState::Running)), r#"{"optime":0}"#);
 }
 
-/// What was heard of a leader that died is no proof that it takes writes.
+/// The last facts of a dead leader do not prove that it accepts writes.
 #[test]
 fn a_dump_names_no_silent_leader_as_writable() {
     let writable = |node: &Node| {

@@ -1,4 +1,4 @@
-//! Changes by REST: which are refused, and what becomes of the others.
+//! Tests which changes the REST API rejects and how it applies the accepted ones.
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
@@ -41,7 +41,8 @@ fn malformed_bodies_change_nothing() {
     assert_eq!(live.asked(), ["Reinitialize false false", "Reinitialize true true"]);
 }
 
-/// `Transfer-Encoding: chunked`, as `curl -T -`, Python's requests with a generator, and some balancers send it.
+/// Tests `Transfer-Encoding: chunked`, which is sent by `curl -T -`, by Python's requests with a
+/// generator, and by some load balancers.
 #[test]
 fn a_body_in_pieces_counts_as_any_other() {
     let live = Live::start(leader());
@@ -61,13 +62,14 @@ fn a_body_in_pieces_counts_as_any_other() {
     assert_eq!(send("POST /restart", &[]), 200, "it has no body");
 }
 
-/// What is left of an order may say the opposite; without a length nothing but its end shows that it is whole.
+/// A truncated request may mean the opposite of the complete one. Without a content length, only
+/// the final chunk shows that the body is complete.
 #[test]
 fn a_body_in_pieces_that_is_too_long_or_cut_off_changes_nothing() {
     let live = Live::start(leader());
     let head = "POST /restart HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
     let long = " ".repeat((1 << 20) + 1);
-    // To its end: the connection stays until then, or for half a minute.
+    // Send the complete body. Otherwise the connection stays open for 30 seconds.
     assert_eq!(live.raw(&format!("{head}{:x}\r\n{long}\r\n0\r\n\r\n", long.len())).0, 413);
     let mut socket = TcpStream::connect(("127.0.0.1", live.port)).expect("it listens");
     socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
@@ -77,7 +79,7 @@ fn a_body_in_pieces_that_is_too_long_or_cut_off_changes_nothing() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// The node reaches its own server from 127.0.0.1.
+/// The node connects to its own server from 127.0.0.1.
 #[test]
 fn rules_that_shut_surus_out_are_not_stored() {
     let text = "scope: s\nname: n\nrestapi: {listen: 'h:1'}\nraft: {data_dir: /r, self_addr: 'h:2'}\n\
@@ -95,7 +97,7 @@ fn rules_that_shut_surus_out_are_not_stored() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// The answer to the change that brought it is long gone.
+/// The warning in the response to the original change is no longer available to later readers.
 /// Spec: PR-19.
 #[test]
 fn a_key_without_effect_is_told_to_each_reader() {
@@ -108,7 +110,8 @@ fn a_key_without_effect_is_told_to_each_reader() {
     assert!(is_told(json!({"loopwait": 5})) && !is_told(json!({"loop_wait": 5})));
 }
 
-/// A new remote was asked at the port of the one before it, where another cluster may listen.
+/// Otherwise a new remote would be contacted on the previous remote's port, where another cluster
+/// may be listening.
 #[test]
 fn a_configuration_is_checked_without_what_it_leaves_out() {
     let mut node = leader();
@@ -119,7 +122,7 @@ fn a_configuration_is_checked_without_what_it_leaves_out() {
     assert_eq!(live.asked()[0], r#"Vet {"standby_cluster":{"port":null,"host":"b"}}"#);
 }
 
-/// PostgreSQL takes names in any case, and would read both.
+/// PostgreSQL parameter names are case-insensitive, so PostgreSQL would read both spellings.
 #[test]
 fn a_parameter_replaces_itself_in_another_spelling() {
     let patch = r#"{"ttl": null, "postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;

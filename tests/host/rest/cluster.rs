@@ -25,8 +25,8 @@ fn the_cluster_lists_its_members() {
     assert_eq!(body["scope"], "batman");
 }
 
-/// Scripts look for the primary here. One that is being promoted takes no writes, and a member that was cut off does
-/// not know who leads.
+/// Scripts use this endpoint to find the primary. A server that is being promoted accepts no
+/// writes, and a partitioned member does not know the current leader.
 #[test]
 fn the_leader_is_whom_a_majority_confirms() {
     let shown = |node: &Node| {
@@ -42,7 +42,7 @@ fn the_leader_is_whom_a_majority_confirms() {
 }
 
 /// `patronictl list` marks the members that need a restart, and `surus ctl restart --pending`
-/// chooses by it.
+/// selects members by this field.
 #[test]
 fn the_cluster_shows_pending_restarts() {
     let mut node = replica();
@@ -74,7 +74,7 @@ fn lag_never_is_negative() {
     assert_eq!((&row["receive_lag"], &row["replay_lag"]), (&json!(0), &json!(100)));
 }
 
-/// A shutdown that takes its time looked like a failure.
+/// Without the phase, a slow shutdown looks like a failure.
 /// Spec: SW-12.
 #[test]
 fn a_change_of_leader_shows_its_step() {
@@ -123,7 +123,7 @@ fn a_standby_cluster_shows_its_remote() {
             answered_by: Some("remote:5432".into()),
             system_identifier: "999".into(),
             problems: vec!["it is another cluster".into()],
-            config_version: 99, // another configuration was in force then
+            config_version: 99, // from another configuration version
             ..RemoteFacts::default()
         };
         heard.facts.remote = Some(remote.into());

@@ -1,4 +1,4 @@
-//! What the operator's commands print, run as programs against a made-up node.
+//! Tests the output of operator commands, run as processes against a fake node.
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -18,7 +18,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// As [`surus`], with these lines typed.
+/// Like [`surus`], but writes `lines` to the command's standard input.
 fn typed(words: &[&str], lines: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
     command.arg("ctl").args(words).env_remove("HOME").stdin(Stdio::piped());
@@ -27,7 +27,7 @@ fn typed(words: &[&str], lines: &str) -> Output {
     child.wait_with_output().expect("it ends")
 }
 
-/// Containers and units often set a variable to nothing.
+/// Containers and systemd units often set a variable to the empty string.
 #[test]
 fn empty_variables_count_as_unset() {
     let live = Live::start(leader());
@@ -44,7 +44,7 @@ fn empty_variables_count_as_unset() {
     assert!(said.status.success() && text(&said.stdout).contains("| pg0 "), "{said:?}");
 }
 
-/// Images set them once for all calls.
+/// Container images set these variables once for all invocations.
 #[test]
 fn a_variable_names_the_way_to_the_cluster() {
     let live = Live::start(leader());
@@ -61,7 +61,7 @@ fn a_variable_names_the_way_to_the_cluster() {
     }
 }
 
-/// An order would else go to another cluster, under the name of this one.
+/// Otherwise a command meant for this cluster would be sent to another cluster.
 #[test]
 fn a_port_in_the_file_that_is_another_clusters_is_told() {
     let live = Live::start(leader());
@@ -95,7 +95,8 @@ fn the_question_before_a_restart_names_its_members() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// Scripts answer the questions of patronictl one by one: with one more the last of them has no answer.
+/// Scripts answer patronictl's prompts in order. An additional prompt would leave the last one
+/// unanswered.
 /// Spec: SL-47.
 #[test]
 fn a_switchover_that_cuts_consumers_off_has_patronis_questions() {
@@ -111,7 +112,7 @@ fn a_switchover_that_cuts_consumers_off_has_patronis_questions() {
     assert!(live.asked().iter().any(|asked| asked.starts_with("SetFailover")), "{said:?}");
 }
 
-/// With the patch alone the cluster would lose all its other settings.
+/// Storing only the patch would discard all other settings of the cluster.
 #[test]
 fn a_patch_is_merged_once_its_operator_agrees() {
     let live = Live::start(leader());
@@ -127,7 +128,8 @@ fn a_patch_is_merged_once_its_operator_agrees() {
     assert!(asked.contains("loop_wait") && asked.contains("work_mem"), "{asked}: {said:?}");
 }
 
-/// Playbooks go on after a refusal, and take the last line for its reason. What was scheduled before stays.
+/// Playbooks continue after a rejection and take the last line as its reason. An existing schedule
+/// is kept.
 /// Spec: SD-1, SD-9, CL-9.
 #[test]
 fn a_time_that_has_passed_is_refused_in_patronis_words() {
@@ -157,7 +159,7 @@ fn a_statement_is_read_from_standard_input() {
     assert!(text(&said.stdout).contains("No connection to member absent is available"), "{said:?}");
 }
 
-/// Scripts cut the first line off, or take it for the time of what follows.
+/// Scripts strip the first line or use it as the timestamp of the output that follows.
 /// Spec: CL-17.
 #[test]
 fn a_list_begins_with_its_time_to_the_second_in_every_format() {
@@ -175,7 +177,7 @@ fn a_list_begins_with_its_time_to_the_second_in_every_format() {
     }
 }
 
-/// `patronictl list` of a cluster whose certificates sign themselves failed wholly.
+/// Otherwise `patronictl list` would always fail on a cluster with self-signed certificates.
 /// Spec: CL-18.
 #[test]
 fn the_own_certificate_is_trusted_where_no_authority_is_named() {
@@ -209,7 +211,7 @@ fn the_own_certificate_is_trusted_where_no_authority_is_named() {
     assert!(error.contains("ctl.cacert") && error.contains("(-k)"), "{error}");
 }
 
-/// Playbooks run it without looking first.
+/// Playbooks run this command without checking first.
 /// Spec: CL-5.
 #[test]
 fn to_remove_a_cluster_that_is_not_there_is_done_at_once() {
@@ -223,7 +225,7 @@ fn to_remove_a_cluster_that_is_not_there_is_done_at_once() {
     assert!(text(&said.stdout).contains("Nothing to remove: "), "{said:?}");
 }
 
-/// The next daemon would find none, and create another cluster. Promise P4.
+/// Otherwise the next daemon would find no data and bootstrap another cluster (promise P4).
 #[test]
 fn data_beside_a_state_that_goes_aside_stay_where_they_are() {
     let mut node = leader();
@@ -291,7 +293,7 @@ fn only_a_yes_removes_a_member() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// Two nodes of one host, of which one has the other's port in its file.
+/// Two nodes run on one host, and the configuration file of one contains the port of the other.
 #[test]
 fn the_dump_of_another_node_is_not_taken_for_the_own_one() {
     let live = Live::start(leader());

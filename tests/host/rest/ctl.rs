@@ -1,4 +1,4 @@
-//! What the operator's commands ask of a node, and their exit codes.
+//! Tests the requests that operator commands send to a node, and their exit codes.
 use std::ffi::OsString;
 
 use serde_json::json;
@@ -21,7 +21,7 @@ fn a_dry_run_of_a_removal_removes_no_member() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// Of the last two each removed it.
+/// If ignored, either of the last two typos would remove the member.
 #[test]
 fn a_slip_in_the_terms_of_a_removal_removes_no_member() {
     let live = Live::start(leader());
@@ -36,7 +36,7 @@ fn a_slip_in_the_terms_of_a_removal_removes_no_member() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// A restart may be pending only later.
+/// A restart may become pending only after it was scheduled.
 /// Spec: SD-9.
 #[test]
 fn a_scheduled_restart_of_pending_members_goes_to_all_of_them() {
@@ -95,7 +95,7 @@ fn the_operators_commands_reach_the_node() {
     assert!(asked[3].contains("candidate: Some(\"pg1\")"), "{asked:?}");
 }
 
-/// It would come all the same, at a time at which no operator expects it any more.
+/// Otherwise the action would still run when no operator expects it anymore.
 #[test]
 fn a_flush_takes_back_what_is_scheduled() {
     let mut node = leader();
@@ -109,7 +109,7 @@ fn a_flush_takes_back_what_is_scheduled() {
     assert!(live.asked()[1..].iter().any(|asked| asked.starts_with("ClearFailover")));
 }
 
-/// `--wait` ends with an error, too, if a copy never began.
+/// With `--wait`, the command also fails if the base backup never started.
 #[test]
 fn a_member_that_refuses_its_new_copy_is_a_failure() {
     let live = Live::start(leader());
@@ -117,7 +117,7 @@ fn a_member_that_refuses_its_new_copy_is_a_failure() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// A member that is down may have another state.
+/// A member that is down may have a different state.
 #[test]
 fn members_that_do_not_answer_are_not_found_equal() {
     let mut node = leader();

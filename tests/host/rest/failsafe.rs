@@ -1,11 +1,12 @@
-//! `POST /failsafe`: a leader asks for a promise where its Raft port is cut off.
+//! Tests `POST /failsafe`, through which a leader requests a promise when its Raft port is
+//! unreachable.
 use serde_json::{Value, json};
 
 use super::audit::events;
 use super::live::Live;
 use super::node::{LOGIN, Node, leader, replica};
 
-/// Its cluster has `failsafe_mode` on.
+/// Returns the node with `failsafe_mode` enabled in its cluster.
 fn promising(mut node: Node) -> Node {
     node.dynamic.failsafe_mode = true;
     node.view.raft.cluster_id = "c".into();
@@ -16,7 +17,7 @@ fn request() -> Value {
     json!({"name": "pg0", "cluster_id": "c", "epoch": 1, "ttl_ms": 9_000})
 }
 
-/// What Patroni's members send each other says neither which lease is meant nor for how long.
+/// The request that Patroni members send to each other specifies neither the lease nor a duration.
 /// Spec: FS-3, FS-27, FS-30.
 #[test]
 fn a_promise_is_to_one_lease_and_for_one_time() {
@@ -40,7 +41,8 @@ fn a_promise_is_to_one_lease_and_for_one_time() {
     assert_eq!(answer(promising(leader()), &request()), leads);
 }
 
-/// An unknown client could keep the cluster without a leader. An outage of an hour would fill the record of changes.
+/// An unauthenticated client could keep the cluster without a leader. If promises were audited, a
+/// one-hour outage would fill the audit log.
 /// Spec: FS-27, FS-28.
 #[test]
 fn a_promise_is_a_change_and_leaves_no_record() {

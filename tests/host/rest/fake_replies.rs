@@ -1,4 +1,4 @@
-//! Answers of the made-up node to what the REST interface asks of it.
+//! Responses of the fake node to requests from the REST API.
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use surus::pure::problem::Problem;
 use surus::pure::view::View;
 use tokio::sync::{mpsc, watch};
 
-/// The node that is not there: notes every request, grants it or not, and switches over when asked to.
+/// Runs the fake node. It records each request, accepts or rejects it, and performs a switchover
+/// when requested.
 pub async fn answer(
     mut queue: mpsc::Receiver<Request>,
     (view, outcome): (watch::Sender<Arc<View>>, Outcome),
@@ -77,7 +78,7 @@ pub async fn answer(
                 note(format!("Promise {} {}", request.from, request.epoch));
                 reply.send(Ok(request.ttl_ms)).ok();
             }
-            // Others have no answer.
+            // Other requests get no reply.
             _ => {}
         }
     }
@@ -88,13 +89,14 @@ fn vet(change: &Value) -> Result<(), Problem> {
     if is_bad { Err("work_mem cannot be abc".into()) } else { Ok(()) }
 }
 
-/// The facts of a node are published a moment later.
+/// Applies `change` to the view after a short delay, because a real node publishes its facts
+/// asynchronously.
 async fn show(view: &watch::Sender<Arc<View>>, change: impl FnOnce(&mut View)) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     view.send_modify(|view| change(Arc::make_mut(view)));
 }
 
-/// The member 2 leads from now on.
+/// Makes member 2 the leader.
 fn switch_over(view: &mut View) {
     view.cluster.lease.as_mut().expect("there is a leader").holder = 2;
     let next = &mut view.facts.get_mut(&2).expect("it was heard").facts;
@@ -107,7 +109,7 @@ fn schedule_restart(view: &mut View, schedule: Option<Value>) {
     own.facts.scheduled_restart = schedule;
 }
 
-/// The members have told their keys.
+/// Gives every member a key, as if each had announced one.
 fn tell_keys(view: &mut View) {
     view.cluster.members.values_mut().for_each(|member| member.key = Some(NodeKey([7; 32])));
 }

@@ -1,4 +1,4 @@
-//! The health matrix: one row per situation of a node, one column per path.
+//! Tests the health check matrix, which has one row per node state and one column per path.
 use serde_json::json;
 use surus::pure::cluster::NEVER;
 use surus::pure::cluster::facts::sql::SqlFailure;
@@ -35,7 +35,7 @@ fn asked(node: &Node, path: &str, query: &[(&str, &str)]) -> u16 {
     health::code(&node.snapshot(), path, &query)
 }
 
-/// A row of the matrix: `+` is 200, `-` is 503, a dot is not looked at.
+/// Checks one row of the matrix. `+` means 200, `-` means 503, and `.` is not checked.
 fn row(situation: &str, node: &Node, wanted: &str) {
     for (path, wanted) in PATHS.iter().zip(wanted.split_whitespace()) {
         let code = code(node, path);
@@ -61,7 +61,8 @@ fn the_matrix() {
     //                          primary leader stdby-l replica r-only health sync async quorum ready
     row("leader, running", &leader(), "+ + - - + + - - - +");
     for state in [PgState::Crashed, PgState::Starting, PgState::Stopping] {
-        // The one difference from Patroni: no writes, no 200 on a write path.
+        // The only difference from Patroni: a write path never returns 200 while writes are
+        // impossible.
         row("leader, PostgreSQL down", &leader().down(state), "- + - - - - - - - +");
     }
     row("leader, no answer", &leader().down(PgState::Running), "- + - - - - - - - +");
@@ -108,7 +109,7 @@ fn a_lease_beyond_its_deadline_is_none() {
     assert_eq!(self::code(&lost, "/leader"), 503);
 }
 
-/// Its data may still be thrown away.
+/// The node's data may still be discarded.
 #[test]
 fn a_node_that_creates_the_cluster_is_no_primary() {
     let mut node = leader();
@@ -123,8 +124,8 @@ fn what_a_majority_said_counts_for_ttl() {
     assert!(is_fresh(28_999) && !is_fresh(29_000));
 }
 
-/// Nobody else is granted the lease: a majority that is gone takes no server out of service, also where the daemon was
-/// started since.
+/// During a pause no other member is granted the lease. Losing the quorum therefore takes no server
+/// out of service, even if the daemon has restarted since.
 /// Spec: PA-17.
 #[test]
 fn a_paused_primary_is_found_without_a_majority() {
@@ -140,7 +141,8 @@ fn a_paused_primary_is_found_without_a_majority() {
     assert_eq!(code(&other, "/leader"), 503, "it holds nothing");
 }
 
-/// The operator said that it is down: its lease runs out in the pause, and another one leads.
+/// The operator declared the leader down, so its lease expires during the pause and another member
+/// becomes leader.
 /// Spec: PA-40.
 #[test]
 fn a_replaced_primary_is_not_found_without_a_majority() {
@@ -200,7 +202,8 @@ fn lag_is_measured_against_the_furthest_position_known() {
         assert_eq!(asked(&node, "/replica", &[("lag", lag)]), wanted, "lag={lag}");
     }
     assert_eq!(asked(&leader(), "/primary", &[("lag", "-1")]), 200);
-    // The leader tells its position more often than PostgreSQL is asked here: the difference is no lag.
+    // The leader reports its LSN more often than the local PostgreSQL is polled. The resulting
+    // difference is not lag.
     let told = node.view.facts.get_mut(&1).expect("pg0").facts.sql.as_mut().expect("it answers");
     told.flush_lsn.0 += 1 << 30;
     assert_eq!(asked(&node, "/replica", &[("lag", "2048")]), 200);
@@ -208,7 +211,8 @@ fn lag_is_measured_against_the_furthest_position_known() {
     assert_eq!(asked(&node, "/replica", &[("lag", "2048")]), 503, "nothing arrives any more");
 }
 
-/// It was as near as the replica that it streams from, and clients read data of hours ago.
+/// Otherwise a cascading replica would appear current when it has caught up with a lagging
+/// upstream, and clients would read data that is hours old.
 #[test]
 fn behind_another_replica_the_lag_of_that_one_counts() {
     let mut node = replica();
@@ -266,7 +270,7 @@ fn liveness_ends_when_the_view_is_no_longer_renewed() {
     let live = |node: &Node, later| probe::liveness(&node.look_at(NOW + later));
     assert!(live(&leader(), 39_999) && !live(&leader(), 40_000));
     assert!(live(&replica(), 69_999) && !live(&replica(), 70_000));
-    // A container platform ends PostgreSQL together with the daemon.
+    // A container platform would terminate PostgreSQL together with the daemon.
     let mut paused = leader();
     paused.view.cluster.pause = Some(Pause::default());
     assert!(live(&paused, 40_000) && !probe::turns(&paused.look_at(NOW + 40_000)));

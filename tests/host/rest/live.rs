@@ -1,4 +1,4 @@
-//! A real server on a port of its own, with a made-up node behind it.
+//! Runs a real REST server on a free port, backed by a fake node.
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,7 +16,7 @@ use super::node::{Node, leader, replica};
 use crate::ports::free_ports;
 use crate::stopwatch::Stopwatch;
 
-/// The server's address and what the made-up node was asked.
+/// The server's port and the requests that the fake node has received.
 pub struct Live {
     pub port: u16,
     asked: Arc<Mutex<Vec<String>>>,
@@ -27,12 +27,12 @@ impl Live {
         Live::answering(node, 3_600_000, Outcome::Done)
     }
 
-    /// The log refuses every change.
+    /// Starts a server whose Raft log rejects every change.
     pub fn refusing(node: Node, why: &str) -> Live {
         Live::answering(node, 3_600_000, Outcome::refused(why))
     }
 
-    /// The lease, if the node holds it, ends after so many ms.
+    /// Starts a server whose lease, if the node holds it, expires after `lease_ms` milliseconds.
     fn leased_for(node: Node, lease_ms: u64) -> Live {
         Live::answering(node, lease_ms, Outcome::Done)
     }
@@ -41,7 +41,7 @@ impl Live {
         let port = free_ports(1)[0];
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
-        // The made-up clock stands still; a real one would find every view too old.
+        // The fixture uses a fixed time. Shift it to the real clock, or every view would be stale.
         let now = surus::host::os::clock::now();
         node.view.now = now;
         node.view.raft.quorum_at = now;
@@ -80,7 +80,7 @@ impl Live {
         self.asked.lock().expect("no thread panics with it").clone()
     }
 
-    /// Status code, head and body of one raw request.
+    /// Sends a raw request and returns the status code, headers and body of the response.
     pub fn raw(&self, request: &str) -> (u16, String, String) {
         let mut socket = TcpStream::connect(("127.0.0.1", self.port)).expect("it listens");
         socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
@@ -118,7 +118,7 @@ fn old_clients_get_old_answers() {
     let (code, head, body) = live.raw("OPTIONS / HTTP/1.0\r\n\r\n");
     assert_eq!((code, body.as_str()), (200, ""), "{head}");
     assert_eq!(live.raw("HEAD /replica HTTP/1.0\r\n\r\n").0, 503);
-    // HAProxy's checks are OPTIONS unless they say otherwise. Source: patroni/patroni#2035.
+    // HAProxy's health checks use OPTIONS by default. Source: patroni/patroni#2035.
     for path in ["/liveness", "/readiness", "/patroni", "/cluster", "/config", "/metrics"] {
         for method in ["HEAD", "OPTIONS"] {
             let (code, _, body) = live.raw(&format!("{method} {path} HTTP/1.0\r\n\r\n"));
@@ -144,7 +144,7 @@ fn old_clients_get_old_answers() {
     assert_eq!(live.send("POST", "/nonsense", "", "").0, 501);
 }
 
-/// A replica that is being built is alive, and takes no clients yet.
+/// A replica that is being built is alive, but does not accept clients yet.
 #[test]
 fn each_check_answers_its_own_question() {
     let code = |live: &Live, path: &str| live.get(path).0;
@@ -157,7 +157,7 @@ fn each_check_answers_its_own_question() {
     }
 }
 
-/// Scanners look for them, and for the versions of programs.
+/// Security scanners check for these headers and for exposed software versions.
 #[test]
 fn answers_have_the_headers_that_the_file_wants() {
     let mut node = leader();
@@ -181,7 +181,8 @@ fn checks_without_a_host_are_answered() {
     assert_eq!(live.raw(&format!("POST /reload HTTP/1.1\r\n{page}\r\n")).0, 403);
 }
 
-/// A consensus that hangs publishes no other view, and load balancers would send writes here for ever.
+/// A hung consensus module publishes no new view, so load balancers would otherwise send writes to
+/// this node forever.
 #[test]
 fn a_lease_runs_out_though_no_new_view_comes() {
     let live = Live::leased_for(leader(), 1);
@@ -236,7 +237,7 @@ fn a_taken_port_is_a_sentence() {
     assert!(error.starts_with(&start), "{error}");
 }
 
-/// Half-open requests of one address leave places for another.
+/// Incomplete requests from one address leave connection slots for other addresses.
 /// Spec: SEC-8, SEC-41, SEC-43.
 #[test]
 fn a_crowd_at_one_address_leaves_places_for_others() {
@@ -254,7 +255,7 @@ fn a_crowd_at_one_address_leaves_places_for_others() {
     assert!(took < Duration::from_secs(3), "{took:?}");
 }
 
-/// From 127.0.0.2, which is an address of its own.
+/// Sends an incomplete request from 127.0.0.2, which the server treats as a separate address.
 fn half_open(port: u16) -> Option<std::os::fd::OwnedFd> {
     use rustix::net::{AddressFamily, SocketType, bind, connect, send, socket};
     let socket = socket(AddressFamily::INET, SocketType::STREAM, None).ok()?;

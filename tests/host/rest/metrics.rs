@@ -43,10 +43,10 @@ fn metrics_follow_the_node() {
     assert_eq!(running, ["1", "0"]);
 }
 
-/// A node, what changes there, and the metrics that differ then.
+/// A node, a change to it, and the metrics that differ after the change.
 type Changed = (Node, fn(&mut Node), &'static str);
 
-/// An alert goes by one of them, and is to come for its own reason alone.
+/// Each alert is based on one metric and must fire only for its intended cause.
 #[test]
 fn a_fact_changes_its_own_metric_and_no_other() {
     let changes: [Changed; 12] = [
@@ -122,7 +122,8 @@ fn a_phase_of_a_change_of_leader_is_told_in_seconds() {
     assert_eq!(metric(&node, "surus_leader_change_seconds").as_deref(), Some("1.050"));
 }
 
-/// Each of these metrics has a neighbour that is easily taken for it, and alerts go by one alone.
+/// Each of these metrics is easily confused with a similar one, and an alert depends on exactly one
+/// of them.
 #[test]
 fn metrics_of_neighbouring_facts_are_told_apart() {
     let values = |node: &Node, names: [&str; 3]| {
@@ -179,7 +180,7 @@ fn logical_slots_that_are_not_ready_on_a_replica_are_counted() {
     assert_eq!(count(&node), [None, None], "no consumer will go on there");
 }
 
-/// Without strict mode nothing stops then: only this shows it.
+/// Without strict mode commits do not block, so only this report reveals the condition.
 /// Spec: QC-21.
 #[test]
 fn commits_that_only_the_leader_has_are_told() {

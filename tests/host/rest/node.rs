@@ -1,4 +1,4 @@
-//! A node of a three-member cluster as a value, to be bent into the shape a test needs.
+//! A fixture for one node of a three-member cluster, which tests modify as needed.
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
@@ -15,14 +15,14 @@ use surus::pure::postgres::state::{PgState, Role};
 use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::view::{Heard, LeaseView, LocalView, RaftView, View};
 
-/// The boot clock at which everything here happens.
+/// The boot clock time used throughout the fixture.
 pub const NOW: u64 = 1_000_000;
 pub const SYSID: &str = "7710893189902435061";
 pub const LEADER_LSN: Lsn = Lsn(67_108_960);
-/// The header of a client with the password of [`Node::with_password`].
+/// The authorization header for the password set by [`Node::with_password`].
 pub const LOGIN: &str = "Authorization: Basic YWRtaW46c2VjcmV0\r\n";
 
-/// Everything a look needs.
+/// The data needed to build a snapshot.
 #[derive(Clone)]
 pub struct Node {
     pub view: View,
@@ -59,14 +59,14 @@ impl Node {
         self.facts().tags.insert(name.into(), value);
     }
 
-    /// The user `admin` has the password `secret`, and changes need it.
+    /// Requires the user `admin` with the password `secret` for changes.
     pub fn with_password(mut self) -> Node {
         let (username, password) = ("admin".into(), Some(Secret("secret".into())));
         self.config.restapi.authentication = Some(Credentials { username, password });
         self
     }
 
-    /// PostgreSQL does not answer and is in this state.
+    /// Puts PostgreSQL in `state` and makes it unresponsive to queries.
     pub fn down(mut self, state: PgState) -> Node {
         self.facts().state = state;
         self.facts().sql = None;
@@ -87,14 +87,14 @@ impl Node {
         self
     }
 
-    /// No quorum was seen for longer than ttl.
+    /// Simulates a quorum loss that has lasted longer than `ttl`.
     pub fn stale(mut self) -> Node {
         self.view.raft.quorum = false;
         self.view.raft.quorum_at = NOW - 60_000;
         self
     }
 
-    /// Nobody holds the lease.
+    /// Removes the lease, so that the cluster has no leader.
     pub fn leaderless(mut self) -> Node {
         self.view.cluster.lease = None;
         self.view.lease = LeaseView::default();
@@ -102,12 +102,12 @@ impl Node {
     }
 }
 
-/// pg0, holding the lease, PostgreSQL running as primary.
+/// Returns pg0, which holds the lease and runs PostgreSQL as the primary.
 pub fn leader() -> Node {
     node(0)
 }
 
-/// pg1, streaming.
+/// Returns pg1, a streaming replica.
 pub fn replica() -> Node {
     node(1)
 }

@@ -1,4 +1,5 @@
-//! Orders that go through the log: what their operator is told when it has refused them, and when they are done.
+//! Tests commands that go through the Raft log: the response to the operator when a command is
+//! rejected and when it completes.
 use serde_json::{Value, json};
 use surus::pure::cluster::membership::node_key::NodeKey;
 use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
@@ -8,7 +9,8 @@ use surus::pure::view::PeerView;
 use super::live::Live;
 use super::node::{Node, leader, replica};
 
-/// The leader of members that have told their keys; these of them vote.
+/// Returns the leader of a cluster whose members have announced their keys and whose voters are
+/// `voters`.
 fn leader_of(voters: &[u64]) -> Node {
     let mut node = leader();
     node.view.raft.voters = voters.to_vec();
@@ -45,7 +47,8 @@ fn what_the_log_refuses_is_told_as_refused() {
     }
 }
 
-/// An operator who was too late has to look again; for others the order has failed.
+/// An operator whose edit is based on an outdated version must reread the configuration. For other
+/// clients the request has simply failed.
 #[test]
 fn an_edit_of_an_old_configuration_is_a_conflict() {
     let live = Live::refusing(leader(), "the configuration was changed meanwhile");
@@ -69,7 +72,7 @@ fn in_a_pause_no_restart_is_scheduled() {
     assert_eq!(live.asked(), Vec::<String>::new());
 }
 
-/// Its lease ends by no time there: as a request the order would wait for ever.
+/// The lease does not expire during a pause, so an ordinary failover request would wait forever.
 #[test]
 fn in_a_pause_a_leader_that_is_down_is_replaced_at_once() {
     let mut node = replica();
@@ -89,7 +92,7 @@ fn a_copy_that_is_called_off_is_told_as_cancelled() {
     assert_eq!(live.asked(), ["CancelReinitialize"]);
 }
 
-/// The order is in the log at once, and carried out later.
+/// The command is committed to the Raft log immediately, but takes effect later.
 #[test]
 fn a_vote_is_told_as_changed_once_it_is() {
     for (voters, vote, told) in [(&[1][..], false, "pg1 has no vote"), (&[1, 2], true, "pg1 votes")]
@@ -100,7 +103,7 @@ fn a_vote_is_told_as_changed_once_it_is() {
     }
 }
 
-/// Who has seen the new version work need not wait for ten minutes.
+/// An operator who has verified the new version does not have to wait ten minutes.
 /// Spec: CON-22.
 #[test]
 fn an_upgrade_is_final_at_once_where_the_operator_says_so() {
@@ -121,7 +124,8 @@ fn an_upgrade_is_final_at_once_where_the_operator_says_so() {
     assert_eq!(live.asked(), ["EndUpgrade"]);
 }
 
-/// Its vote is missing for a majority, so that the log cannot tell the others where it is.
+/// The moved member's vote is needed for a quorum, so its new address cannot be distributed through
+/// the Raft log.
 /// Spec: CON-10.
 #[test]
 fn a_member_that_has_moved_is_dialled_where_the_operator_says() {

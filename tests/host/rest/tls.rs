@@ -1,5 +1,5 @@
-//! TLS of the REST interface: keys with passwords and chosen ciphers, as a Patroni file has them, and the node's own
-//! certificate.
+//! Tests TLS for the REST API: encrypted keys and cipher lists as configured in a Patroni file, and
+//! the node's own certificate.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ use super::node::{leader, replica};
 use crate::authority::{Authority, KINDS, Pair};
 use crate::recorder::Recorder;
 
-/// A certificate that signs itself, and its key with the password `geheim`.
+/// Creates a self-signed certificate and its key, which is encrypted with the password `geheim`.
 fn certificate(place: &Path) -> (PathBuf, PathBuf) {
     let (cert, key) = (place.join("rest.pem"), place.join("rest.key"));
     let made = Command::new("openssl")
@@ -25,7 +25,7 @@ fn certificate(place: &Path) -> (PathBuf, PathBuf) {
     (cert, key)
 }
 
-/// A node that shows this certificate, and takes it for a client's, too.
+/// Starts a node that presents this certificate and also accepts it as a client certificate.
 fn verifying((certfile, keyfile): &(PathBuf, PathBuf), verify_client: VerifyClient) -> Live {
     let mut node = leader();
     node.config.restapi.tls = Some(ServerTls {
@@ -39,12 +39,13 @@ fn verifying((certfile, keyfile): &(PathBuf, PathBuf), verify_client: VerifyClie
     Live::start(node)
 }
 
-/// Output of `surus ctl list`, which asks this node over TLS, with this section `ctl`.
+/// Returns the output of `surus ctl list`, run against this node over TLS with the given `ctl`
+/// section.
 fn list(place: &Path, live: &Live, ctl: &Value) -> String {
     run(place, live, ctl, &["list"])
 }
 
-/// The same for any command.
+/// Like [`list`], but for any command.
 fn run(place: &Path, live: &Live, ctl: &Value, words: &[&str]) -> String {
     let file = place.join("client.yml");
     let config = json!({"scope": "batman", "restapi": {"listen": "127.0.0.1:1"}, "ctl": ctl});
@@ -120,8 +121,8 @@ fn ciphers_that_are_not_named_are_not_spoken() {
     assert!(!is_spoken("ECDHE-ECDSA-AES256-GCM-SHA384"));
 }
 
-/// Without `restapi.certfile` clients go on with plain HTTP, and those that begin with TLS are
-/// encrypted.
+/// Without `restapi.certfile`, clients can continue to use plain HTTP, and clients that start a TLS
+/// handshake get an encrypted connection.
 /// Spec: SEC-21.
 #[test]
 fn one_port_speaks_http_and_tls_by_the_nodes_own_certificate() {
@@ -144,7 +145,7 @@ fn one_port_speaks_http_and_tls_by_the_nodes_own_certificate() {
     assert!(said.contains("| pg0 "), "-k needs no file: {said}");
 }
 
-/// The fingerprint of a certificate, as the nodes write it.
+/// Returns the fingerprint of a certificate in the format that the nodes use.
 fn fingerprint(certificate: &Path) -> String {
     let mut command = Command::new("openssl");
     command.args(["x509", "-noout", "-fingerprint", "-sha256", "-in"]).arg(certificate);
@@ -153,7 +154,7 @@ fn fingerprint(certificate: &Path) -> String {
     digits.replace(':', "").to_ascii_lowercase()
 }
 
-/// A laptop has no file of the cluster's, and `-k` would take any host for the node.
+/// A laptop has none of the cluster's files, and `-k` would accept any host as the node.
 /// Spec: SEC-28.
 #[test]
 fn a_fingerprint_behind_the_address_stands_for_a_file() {
@@ -174,7 +175,7 @@ fn a_fingerprint_behind_the_address_stands_for_a_file() {
     assert!(!said.contains("| pg0 ") && said.contains("fingerprint behind #"), "{said}");
 }
 
-/// Its holder has the rights of the user whose certificate it is, and needs no password beside it.
+/// A client that presents a user's certificate has that user's privileges and needs no password.
 /// Spec: SEC-26.
 #[test]
 fn a_user_is_known_by_its_certificate() {
@@ -212,7 +213,8 @@ fn a_user_is_known_by_its_certificate() {
     assert!(said.contains("Configuration changed"), "the password counts: {said}");
 }
 
-/// Both others are behind a listener. The one shows the certificate that its daemon has told, the other does not.
+/// Both other members are behind a recording proxy. One presents the certificate that its daemon
+/// announced, and the other does not.
 /// Spec: SEC-28.
 #[test]
 fn a_password_goes_encrypted_to_the_member_that_is_meant() {
@@ -251,7 +253,7 @@ fn a_password_goes_encrypted_to_the_member_that_is_meant() {
     }
 }
 
-/// Else any host that has a certificate of the same authority could answer in a member's place.
+/// Otherwise any host with a certificate from the same CA could impersonate a member.
 #[test]
 fn a_certificate_counts_for_the_host_that_it_names() {
     let place = tempfile::tempdir().expect("a directory");

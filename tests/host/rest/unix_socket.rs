@@ -1,4 +1,4 @@
-//! Operators on the host of a node: its socket knows them.
+//! Tests that operators on a node's host are authenticated through its Unix socket.
 use std::ffi::OsString;
 
 use serde_json::Value;
@@ -6,7 +6,8 @@ use serde_json::Value;
 use super::live::Live;
 use super::node::{LOGIN, leader};
 
-/// The file has no password; where the socket is gone, neither has the operator.
+/// The configuration file contains no password, so the operator cannot authenticate once the socket
+/// is removed.
 /// Spec: SEC-24.
 #[test]
 fn an_operator_on_this_host_needs_no_password() {
