@@ -1,4 +1,5 @@
-//! A standby cluster that is promoted, and what only the other site's archive has.
+//! Tests that a promoted standby cluster replays the WAL that exists only in the other site's
+//! archive.
 use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +23,8 @@ async fn agreed(site: &mut Real, command: Command) {
     site.0.dynamic.send_replace(Arc::new(dynamic));
 }
 
-/// A standby cluster whose table `t`, of 9000 rows, is in the archive alone. Files there that are called `slow`
-/// and `half` say how others come out of it.
+/// Returns a standby cluster whose table `t` (9000 rows) exists only in the archive. Creating a
+/// file named `slow` or `half` in the archive makes restores slow or truncated.
 async fn standby_cluster(place: &Place) -> Real {
     let dir = place.dir.path().to_owned();
     let archive = place.archive();
@@ -40,7 +41,7 @@ async fn standby_cluster(place: &Place) -> Real {
     let start = primary(&site);
     must(&mut site, start).await;
     sql(&server, "CREATE TABLE public.t (x text)").await;
-    // Each more than what PostgreSQL reads ahead of a replay that waits.
+    // Each insert is larger than the amount that PostgreSQL reads ahead of a delayed replay.
     let bulk = "INSERT INTO public.t SELECT repeat('x', 1000) FROM generate_series(1, 3000)";
     for _ in 0..3 {
         sql(&server, bulk).await;
@@ -62,7 +63,7 @@ async fn standby_cluster(place: &Place) -> Real {
     site
 }
 
-/// Takes the section out, as the cluster is to be promoted.
+/// Removes the `standby_cluster` section, which requests promotion of the cluster.
 async fn leave_the_other_site(site: &mut Real) {
     let patch = json!({"standby_cluster": null});
     agreed(site, Command::PatchConfig { patch }).await;
@@ -74,9 +75,9 @@ async fn leave_the_other_site(site: &mut Real) {
     config_files::apply_configuration(&site.0, false).await.expect("applied");
 }
 
-/// A standby cluster that is late by its own setting has its newest WAL in the other site's archive alone.
-/// Its command went with the section, before the promotion; and a run of two seconds counted as one
-/// that hangs.
+/// The newest WAL of a deliberately delayed standby cluster exists only in the other site's
+/// archive. The `restore_command` must outlive the removal of the section until promotion, and a
+/// run of two seconds must not be treated as a hang.
 /// Spec: SC-30.
 #[actix::test]
 async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
@@ -96,8 +97,8 @@ async fn a_promoted_standby_cluster_has_all_that_the_archive_had() {
     assert!(config_files::left_archive_is_over(&site.0), "the files are written anew");
 }
 
-/// PostgreSQL ends for a file that is still being copied to the archive. Without that file all behind it would be
-/// lost, too.
+/// PostgreSQL exits when it restores a file that is still being copied to the archive. Skipping
+/// that file would also lose all later WAL.
 #[actix::test]
 async fn a_promoted_standby_cluster_waits_for_files_on_their_way() {
     let Some(place) = Place::new() else { return };

@@ -1,4 +1,4 @@
-//! `patroni --generate-config` against a server without a manager.
+//! Tests `patroni --generate-config` against an unmanaged server.
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! When a guard is armed, and for which lease.
+//! Tests when the guard is armed, and for which lease.
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -11,7 +11,8 @@ use crate::contract::Site;
 use crate::harness::{Place, kill};
 use crate::operations::Real;
 
-/// A daemon without a server, and the lease for which its guard is armed.
+/// Returns a daemon without a PostgreSQL server, and the epoch of the lease for which its guard is
+/// armed.
 pub async fn armed(place: &Place) -> (Real, u64) {
     let mut site = Real::new(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -19,7 +20,7 @@ pub async fn armed(place: &Place) -> (Real, u64) {
     (site, epoch)
 }
 
-/// Once this lease has ended another node may hold the next one. Promise P1.
+/// Once this lease has expired, another node may hold the next one (promise P1).
 #[actix::test]
 async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
     let Some(place) = Place::new() else { return };
@@ -35,7 +36,8 @@ async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
             tokio::task::yield_now().await;
         }
     };
-    // The consensus sets the deadline again with each renewal, now and then in that very moment.
+    // The consensus module sets the deadline again on every renewal, occasionally during the
+    // attempt. Retry in that case.
     let mut refused = None;
     for _ in 0..20 {
         guard::disarm_guard(&site.0).await.expect("nothing writes");
@@ -54,7 +56,7 @@ async fn a_guard_is_not_armed_for_a_lease_that_has_ended_meanwhile() {
     assert!(guard::must_be_armed(&site.0, epoch).is_err());
 }
 
-/// Without its daemon a server is ended at the deadline by its guard alone. Promise P1.
+/// Without a daemon, only the guard can terminate the server at the deadline (promise P1).
 #[actix::test]
 async fn a_guard_that_is_armed_outlives_its_daemon() {
     let Some(place) = Place::new() else { return };
@@ -67,7 +69,7 @@ async fn a_guard_that_is_armed_outlives_its_daemon() {
     assert!(!process.is_alive());
 }
 
-/// The flow has stopped PostgreSQL, and starts it again under this lease. Promise P1.
+/// The flow has stopped PostgreSQL and is starting it again under this lease (promise P1).
 #[actix::test]
 async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
     let Some(place) = Place::new() else { return };
@@ -81,7 +83,7 @@ async fn a_guard_that_a_flow_has_armed_anew_stays_armed() {
     assert_eq!(guard::must_be_armed(&site.0, epoch), Ok(()));
 }
 
-/// It would end the server that is started next, with another lease.
+/// A rearmed guard would terminate the next server, which is started under another lease.
 #[actix::test]
 async fn a_guard_that_a_flow_has_disarmed_meanwhile_is_not_armed_anew() {
     let Some(place) = Place::new() else { return };

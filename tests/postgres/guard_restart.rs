@@ -1,4 +1,4 @@
-//! A daemon beside a guard: one of its last life, and one that is not armed.
+//! Tests how a daemon handles a guard from its previous run and a guard that is not armed.
 use std::fs::File;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,8 @@ use crate::harness::{LONG, Place};
 use crate::operations::Real;
 use crate::slow_start::{created, must, primary, standby, stop};
 
-/// The consensus moves the deadline with its next renewal only; until then the old one would count.
+/// The consensus module updates the deadline only on its next renewal, so the old deadline would
+/// apply until then.
 #[actix::test]
 async fn a_guard_that_was_found_follows_the_lease() {
     let Some(place) = Place::new() else { return };
@@ -37,11 +38,11 @@ async fn a_guard_that_was_found_follows_the_lease() {
     guard::find_guard(&site.0).await;
     let found = guarding.process.borrow().clone().expect("it is found");
     assert_eq!(found.pid(), earlier.pid());
-    let held = lock(&guarding.deadline); // no renewal moves it meanwhile
+    let held = lock(&guarding.deadline); // blocks renewals during the check
     assert_eq!(found.armed(), held.deadline_of(epoch).map(|deadline| (epoch, deadline)));
 }
 
-/// Who restarts a standby that is to be promoted is about to let it write. Promise P1.
+/// Restarting a standby for promotion is about to make it writable (promise P1).
 #[actix::test]
 async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() {
     let Some(place) = Place::new() else { return };
@@ -54,7 +55,8 @@ async fn nothing_is_restarted_to_be_promoted_beside_a_guard_that_is_not_armed() 
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
-/// One that could not be looked for may be there, armed until a deadline that nobody knows. Promise P1.
+/// If the search for a guard fails, a guard may exist and be armed with an unknown deadline
+/// (promise P1).
 #[actix::test]
 async fn a_guard_that_cannot_be_looked_for_may_be_there() {
     let Some(place) = Place::new() else { return };
@@ -73,7 +75,8 @@ async fn a_guard_that_cannot_be_looked_for_may_be_there() {
     assert!(knows_all());
 }
 
-/// The directory with its note was wiped. It would end every server that is started here.
+/// The directory with the guard's PID file was wiped. The guard would terminate every server that
+/// is started in this data directory.
 #[actix::test]
 async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
     let Some(place) = Place::new() else { return };
@@ -91,8 +94,8 @@ async fn a_guard_that_no_daemon_knows_any_more_is_ended() {
     assert!(site.0.guarding.process.borrow().as_ref().is_some_and(|own| own.is_alive()));
 }
 
-/// That guard is bound to the old deadline: who counted on the shorter one would write beside its server.
-/// Promise P1.
+/// An unknown guard still enforces the old deadline. A node that relied on the shorter `ttl` could
+/// accept writes while the guarded server still does (promise P1).
 #[actix::test]
 async fn a_shorter_ttl_waits_until_every_guard_is_known() {
     let Some(place) = Place::new() else { return };
@@ -122,7 +125,7 @@ async fn a_shorter_ttl_waits_until_every_guard_is_known() {
     }
 }
 
-/// Else it resets the machine while the guard still stops PostgreSQL.
+/// Otherwise the watchdog would reset the machine while the guard is still stopping PostgreSQL.
 #[actix::test]
 async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
     let Some(place) = Place::new() else { return };
@@ -139,12 +142,12 @@ async fn the_deadline_leaves_an_opened_watchdog_its_time_at_once() {
     }
     let before = deadline();
     open_watchdog(&site.0).expect("it can be used");
-    // Behind this message the consensus has heard of it.
+    // Once this message is processed, the consensus module knows about the watchdog.
     site.0.consensus.send(Tell(Input::Tick)).await.expect("it runs");
     assert!(deadline().is_some() && deadline() < before, "it is seconds earlier");
 }
 
-/// One of two would be unknown, and end PostgreSQL at the first deadline.
+/// With two guards, one would be untracked and would terminate PostgreSQL at the first deadline.
 #[actix::test]
 async fn one_guard_is_started_for_all_who_ask_at_once() {
     let Some(place) = Place::new() else { return };
@@ -163,7 +166,8 @@ async fn one_guard_is_started_for_all_who_ask_at_once() {
     assert_eq!(running.count(), 1);
 }
 
-/// Much is read and written between the first look at the guard and the order. Promise P1.
+/// A lot of I/O happens between the first check of the guard and the command that makes the server
+/// writable (promise P1).
 #[actix::test]
 async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
     let Some(place) = Place::new() else { return };
@@ -191,7 +195,7 @@ async fn nothing_begins_to_write_beside_a_guard_that_has_just_ended() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// Makes each look at the control file wait for as long as the file exists whose path this returns.
+/// Makes every read of the control file block while the file at the returned path exists.
 fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
     let hold = place.dir.path().join("hold");
     let slow = place.dir.path().join("slow");
@@ -214,15 +218,16 @@ fn hold_up_reads(site: &Real, place: &Place) -> PathBuf {
     hold
 }
 
-/// The thread of a return that was called off works on for a moment: it would give the next primary
-/// the files of a standby, with which its commits wait for no replica. Promise P2.
+/// The thread of a canceled return to the standby role keeps running briefly. It could give the
+/// next primary the configuration files of a standby, so that its commits would wait for no replica
+/// (promise P2).
 #[actix::test]
 async fn files_of_the_next_start_are_written_in_their_turn() {
     let Some(place) = Place::new() else { return };
     let site = Real::new(place.dir.path(), "").await;
     let server = site.0.server().expect("it has one");
     let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
-    // Has the settings checked, which takes its time.
+    // Validate the settings in advance, because validation is slow.
     config_files::prevalidate(&site.0, &server, &source).await;
     let conf = server.config_dir().join("postgresql.conf");
     let file = conf.clone();

@@ -1,4 +1,4 @@
-//! A command of the operator's that hangs, or takes its time, holds up no change of the leader.
+//! Tests that a slow or hung operator-supplied command does not block a leader change.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use crate::harness::*;
 use crate::operations::Real;
 use crate::ports::free_ports;
 
-/// A node with a running primary, and these lines in its section `postgresql`.
+/// Returns a node with a running primary and the lines `more` in its `postgresql` section.
 async fn primary(dir: &Path, more: &str) -> Real {
     let mut site = Real::new(dir, more).await;
     let epoch = site.epoch();
@@ -47,7 +47,7 @@ fn runs(note: &Path) -> usize {
     std::fs::read_to_string(note).unwrap_or_default().lines().count()
 }
 
-/// A leader that lost its lease has no time for it.
+/// A leader that has lost its lease has no time to run the script.
 /// Spec: HK-4.
 #[actix::test]
 async fn before_stop_runs_ahead_of_each_stop_that_was_ordered() {
@@ -83,7 +83,8 @@ async fn a_before_stop_that_hangs_is_ended_and_the_stop_is_clean() {
     assert!(begun.elapsed() > Duration::from_secs(5), "the script had its time");
 }
 
-/// And its slots: replicas find theirs, and no consumer one that lacks changes.
+/// The server also has a primary's slots: replicas find theirs, and no consumer finds a slot that
+/// is missing changes.
 /// Spec: PR-5.
 #[actix::test]
 async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
@@ -114,7 +115,8 @@ async fn a_promoted_server_has_the_settings_of_a_primary_at_once() {
     done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
-/// Promotes a standby whose `recovery_end_command` notes that it runs, and ends so.
+/// Promotes a standby whose `recovery_end_command` records each run and then executes `end`. Checks
+/// that the command ran once.
 async fn is_promoted_after_one_run(end: &str) {
     let Some(place) = Place::new() else { return };
     let note = place.dir.path().join("data/ran");
@@ -135,14 +137,15 @@ async fn a_recovery_end_command_that_takes_its_time_runs_once() {
     is_promoted_after_one_run("sleep 5").await;
 }
 
-/// `timeout -s KILL` ends it so, and PostgreSQL ends then. Each member in turn was promoted in vain, for ever.
+/// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Promotion would
+/// otherwise fail on each member in turn, forever.
 #[actix::test]
 async fn a_recovery_end_command_that_is_killed_prevents_no_promotion() {
     is_promoted_after_one_run("kill -9 $$").await;
 }
 
-/// The leader was killed while it archived. PostgreSQL asks the archive for the last segment, also where pg_wal
-/// has it, and ended in the promotion of each member, for ever.
+/// The leader was killed while archiving. PostgreSQL requests the last segment from the archive
+/// even if it is in pg_wal, so it would otherwise exit during every member's promotion, forever.
 #[actix::test]
 async fn half_a_file_in_the_archive_prevents_no_promotion() {
     let Some(place) = Place::new() else { return };
@@ -159,7 +162,7 @@ async fn half_a_file_in_the_archive_prevents_no_promotion() {
         std::fs::write(archive.join(segment), [0u8; 4096]).expect("written");
     }
     done(&mut site, Operation::StartPostgres { start_as: StartAs::Standby { source: None } }).await;
-    // A reload has brought another port, which counts from the next start on.
+    // Simulate a reload that changed the port, which takes effect at the next start.
     let mut config = (*site.0.config()).clone();
     config.postgresql.as_mut().expect("its section").port = free_ports(1)[0];
     *site.0.config.write().expect("no thread panics") = Arc::new(config);
@@ -172,7 +175,8 @@ async fn half_a_file_in_the_archive_prevents_no_promotion() {
     done(&mut site, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
-/// Started again without its signal files it is the primary at once, on the timeline that it began.
+/// When restarted without its signal files, the server is immediately the primary on the timeline
+/// that it had started.
 #[tokio::test]
 async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
     let Some(mut place) = Place::new() else { return };
@@ -198,7 +202,7 @@ async fn a_recovery_end_command_that_hangs_is_found_and_got_rid_of() {
     assert_eq!(runs(&replica.data_dir.join("ran")), 1);
 }
 
-/// The checkpointer runs it, and without the checkpointer there is neither a checkpoint nor a stop.
+/// The checkpointer runs the command, and both checkpoints and shutdown need the checkpointer.
 #[tokio::test]
 async fn an_archive_cleanup_command_that_hangs_holds_up_no_checkpoint_and_no_stop() {
     let Some(mut place) = Place::new() else { return };

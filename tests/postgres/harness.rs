@@ -1,4 +1,4 @@
-//! A temporary place with servers in it, and what the tests ask of them.
+//! A fixture of PostgreSQL servers in a temporary directory, and helpers to query them.
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -21,12 +21,12 @@ use surus::pure::postgres::wal::lsn::Lsn;
 
 use crate::ports::free_ports;
 
-/// Nothing here takes as long, not even on a machine that is several times slower than an idle one.
+/// A timeout that no step reaches, even on a machine that is several times slower than when idle.
 pub const LONG: Duration = Duration::from_secs(120);
 pub const HBA: &str = "local all all scram-sha-256\nhost all all 127.0.0.1/32 scram-sha-256\n\
     host replication all 127.0.0.1/32 scram-sha-256\n";
 
-/// A temporary place with one or more servers, all ended when it is dropped.
+/// A temporary directory with one or more servers, which are killed on drop.
 pub struct Place {
     pub dir: tempfile::TempDir,
     pub servers: Vec<Server>,
@@ -76,7 +76,7 @@ impl Place {
         server
     }
 
-    /// A directory for an archive, which every account may write to.
+    /// Creates an archive directory that every OS user can write to.
     pub fn archive(&self) -> PathBuf {
         let archive = self.dir.path().join("archive");
         std::fs::create_dir(&archive).expect("mkdir");
@@ -84,7 +84,7 @@ impl Place {
         archive
     }
 
-    /// An initialised, started primary with its roles.
+    /// Returns an initialized, running primary with its roles created.
     pub async fn primary(&mut self, name: &str) -> Server {
         let server = self.server(name);
         let options = ["--data-checksums".to_owned(), "--auth=scram-sha-256".to_owned(), no_sync()];
@@ -103,7 +103,8 @@ impl Place {
         server
     }
 
-    /// A primary, and a standby that has received its WAL up to this position and no longer replays.
+    /// Returns a primary, a standby with paused replay, and the LSN up to which the standby has
+    /// received WAL.
     pub async fn late_standby(&mut self) -> (Server, Server, Lsn) {
         let primary = self.primary("one").await;
         let replica = self.replica("two", &primary).await;
@@ -125,8 +126,8 @@ impl Drop for Place {
     }
 }
 
-/// An option of initdb and pg_basebackup, for data that no power cut has to spare: a busy disk takes seconds for the
-/// flush of each file.
+/// Returns the `--no-sync` option of initdb and pg_basebackup, for data that need not survive a
+/// power failure. A busy disk takes seconds to fsync each file.
 pub fn no_sync() -> String {
     String::from("--no-sync")
 }
@@ -193,7 +194,7 @@ pub fn files(server: &Server, upstream: Option<&Server>) -> ConfFiles {
     }
 }
 
-/// Asks again where Surus's own limits of some seconds were too short for this machine.
+/// Retries `query` when Surus's timeouts of a few seconds are too short for this machine.
 async fn patiently<T>(ask: impl AsyncFn() -> Result<T, Refusal>) -> T {
     let began = Instant::now();
     loop {
@@ -205,7 +206,7 @@ async fn patiently<T>(ask: impl AsyncFn() -> Result<T, Refusal>) -> T {
     }
 }
 
-/// A session as Surus's own, whose statements take as long as they take.
+/// Opens a session like Surus's, but without a statement timeout.
 pub async fn session(server: &Server) -> Session {
     patiently(async || Session::open_patient(&server.connection, "test").await).await
 }
@@ -220,7 +221,7 @@ pub async fn facts(server: &Server) -> SqlFacts {
     patiently(async || Monitor::default().facts(&server.connection).await).await
 }
 
-/// Begins a copy, and gives it up once it has told how far it is.
+/// Starts a base backup and cancels it after the first progress report.
 pub async fn copy_half(server: &Server, from: &Remote, options: &[String]) {
     let is_told = AtomicBool::new(false);
     let mut hear = |news| {
@@ -239,7 +240,7 @@ pub async fn copy_half(server: &Server, from: &Remote, options: &[String]) {
     }
 }
 
-/// Asks until the facts are as wanted.
+/// Polls until the facts satisfy `wanted`, and returns them.
 pub async fn facts_when(server: &Server, wanted: impl Fn(&SqlFacts) -> bool) -> SqlFacts {
     let (mut monitor, began) = (Monitor::default(), Instant::now());
     while began.elapsed() < LONG {

@@ -1,12 +1,12 @@
-//! Surus's judgement of pg_hba.conf is a real server's.
+//! Tests that Surus evaluates pg_hba.conf in the same way as a real server.
 use surus::host::postgres::client::session::Session;
 use surus::pure::postgres::hba::login::{Login, Way, refusal};
 use surus::pure::postgres::hba::unreadable;
 
 use super::harness::*;
 
-/// One rule that PostgreSQL cannot read keeps a server from starting: our judgement is a real
-/// server's.
+/// A single rule that PostgreSQL cannot parse prevents the server from starting, so Surus's
+/// validation must match a real server's.
 #[tokio::test]
 async fn rules_are_judged_as_postgresql_judges_them() {
     let Some(mut place) = Place::new() else { return };
@@ -24,14 +24,16 @@ async fn rules_are_judged_as_postgresql_judges_them() {
     std::fs::write(&path, own).expect("written");
 }
 
-/// Surus judges its own login by the rules as the server does, whichever rule decides.
+/// Surus predicts the outcome of its login from the rules as the server does, whichever rule
+/// matches.
 #[tokio::test]
 async fn rules_refuse_a_login_where_a_server_does() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     let mut by_socket = server.connection.clone();
     by_socket.host = server.state_dir.display().to_string();
-    // A session inherits the time from the postmaster, which has read the rules by then.
+    // A new session inherits the load time from the postmaster, which has reloaded the rules by
+    // then.
     let read_at = async || {
         let session = Session::open(&by_socket, "test").await.expect("a session");
         session.value("SELECT pg_conf_load_time()::text").await.expect("an answer")

@@ -1,4 +1,4 @@
-//! A whole node: its flows, its cycle and its watchers, from the creation of its cluster to its own stop.
+//! Tests a complete node (flows, HA loop and watchers) from bootstrap to shutdown.
 use std::fs;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use crate::harness::{LONG, Place, kill, sql};
 use crate::operations::Real;
 
-/// The end of the node's own flow: true if it was a success.
+/// Receives the result of the node's main flow: true on success.
 type End = oneshot::Receiver<bool>;
 
 fn begin(site: &Real) -> (mpsc::Sender<Request>, End) {
@@ -63,14 +63,14 @@ async fn ask<T>(
     timeout(LONG, answer).await.expect("in time").expect("an answer")
 }
 
-/// Changes a setting as a person does, without a word to Surus.
+/// Changes a setting manually, without notifying Surus.
 async fn alter_system(server: &Server, change: &str) {
     sql(server, &format!("ALTER SYSTEM {change}")).await;
     sql(server, "SELECT pg_reload_conf()").await;
 }
 
-/// A setting that takes effect with a restart is shown as pending until then; afterwards the slot
-/// that needs it is created.
+/// A setting that requires a restart is reported as pending until the restart. The slot that
+/// depends on the setting is created afterwards.
 #[actix::test]
 async fn a_node_leads_restarts_survives_a_crash_and_stops() {
     let Some(place) = Place::new() else { return };
@@ -108,11 +108,12 @@ async fn a_node_leads_restarts_survives_a_crash_and_stops() {
     let moves = |context: &NodeContext| pending(context).contains_key("listen_addresses");
     until("change of the address", &site, moves).await;
 
-    // Source: patroni/patroni#3515. Nothing but PostgreSQL itself knows of this change, nor of the default.
+    // Source: patroni/patroni#3515. Only PostgreSQL knows about this change and about the default
+    // value.
     let own = "wal_buffers";
     alter_system(&server, &format!("SET {own} = 777")).await;
     until("change by hand", &site, |context| pending(context).contains_key(own)).await;
-    // PostgreSQL itself counts it until it is started anew.
+    // PostgreSQL itself keeps reporting the setting as pending until the next restart.
     alter_system(&server, &format!("RESET {own}")).await;
     until("change taken back", &site, |context| !pending(context).contains_key(own)).await;
 

@@ -1,5 +1,5 @@
-//! How Surus's own sessions log in: TLS by libpq's keywords, the socket as the server's account, and
-//! independent of what users set for their sessions.
+//! Tests how Surus's sessions log in: TLS configured by libpq keywords, Unix socket connections as
+//! the server's OS user, and independence from users' session defaults.
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -17,7 +17,7 @@ use super::harness::*;
 const TLS_ONLY: &str = "local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n\
     hostssl all all ::1/128 scram-sha-256\n";
 
-/// A key and a certificate that is its own root, for the address 127.0.0.1.
+/// Creates a key and a self-signed certificate with the subject alternative name `subject`.
 fn certificate(server: &Server, name: &str, subject: &str) -> PathBuf {
     let (cert, key) = (server.state_dir.join(name), server.state_dir.join(format!("{name}.key")));
     let made = Command::new("openssl")
@@ -76,7 +76,7 @@ async fn sslmode_counts_for_own_sessions() {
     }
     let full = with(&server, "verify-full", Some(&cert));
     drop(full.session("test").await.expect("the name is right"));
-    // Certificates made for Patroni name `localhost`, where it connects.
+    // Certificates made for Patroni name `localhost`, because that is where Patroni connects.
     let mut same = full.clone();
     same.connection.host = "localhost".into();
     drop(same.session("test").await.expect("another name of this host"));
@@ -122,7 +122,7 @@ async fn a_certificate_of_another_host_is_refused() {
     assert!(full.session("test").await.is_err());
 }
 
-/// libpq's programs find a password there, so Patroni did.
+/// libpq clients read passwords from this file, and so does Patroni.
 #[tokio::test]
 async fn a_password_may_stand_in_the_accounts_own_file() {
     let Some(mut place) = Place::new() else { return };
@@ -130,7 +130,8 @@ async fn a_password_may_stand_in_the_accounts_own_file() {
     let file = server.state_dir.join("own");
     std::fs::write(&file, "localhost:*:*:boss:it's\\:\\\\secret\n").expect("written");
     own(&server, &file);
-    // SAFETY: nextest gives each test a process of its own, and no other thread reads it now.
+    // SAFETY: nextest runs each test in a separate process, and no other thread is reading the
+    // environment.
     unsafe { std::env::set_var("PGPASSFILE", &file) };
     let mut to = server.connection.clone();
     to.password = None;
@@ -211,12 +212,12 @@ async fn a_refused_login_is_named_and_asked_again_with_a_pause() {
     let attempts = log.matches("password authentication failed").count();
     assert!((1..10).contains(&attempts), "{attempts} attempts of 20");
     monitor.facts(&server.connection).await.expect("another password is tried at once");
-    // A start does not wait for our own login.
+    // Starting the server does not depend on a successful login by Surus.
     server.stop(surus::pure::operation::StopMode::Fast, Some(LONG)).await.expect("stop");
     wrong.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("it is up");
 }
 
-/// A database that admits nobody took every member for one that is starting.
+/// Otherwise a database that allows no connections would make every member appear to be starting.
 #[tokio::test]
 async fn a_server_whose_database_is_closed_is_up() {
     let Some(mut place) = Place::new() else { return };

@@ -1,5 +1,5 @@
-//! `host::postgres` against a real PostgreSQL. Says so and passes where none is installed, unless
-//! SURUS_REQUIRE_POSTGRES is set.
+//! Tests `host::postgres` against a real PostgreSQL. If PostgreSQL is not installed, the tests
+//! print a notice and pass, unless SURUS_REQUIRE_POSTGRES is set.
 #[path = "../common/contract.rs"]
 mod contract;
 mod datadir;
@@ -39,7 +39,8 @@ use surus::host::postgres::postmaster::start::Ready;
 
 use harness::*;
 
-/// Not a test of its own: the daemon that the next test kills. It starts what it is told of.
+/// Not a test: the helper process that the next test kills. It starts the server specified by its
+/// environment variables.
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(home) = std::env::var_os("DAEMON_DIR") else { return };
@@ -86,14 +87,14 @@ async fn postgresql_outlives_its_daemon() {
     let session = rustix::process::getsid(Pid::from_raw(pid)).expect("it runs");
     assert_eq!(Some(session), Pid::from_raw(pid), "no signal to the daemon's terminal reaches it");
     assert_eq!(facts(&server).await.timeline, 1);
-    // And its end is noticed by a life that did not start it.
+    // A daemon that did not start the postmaster also detects its exit.
     let watch = server.watch_postmaster();
     kill(pid, Unix::KILL);
     let died = tokio::time::timeout(LONG, watch).await;
     assert!(died.is_ok());
 }
 
-/// Old sessions go on, Surus's own among them.
+/// Existing sessions, including Surus's, keep working while the postmaster hangs.
 #[tokio::test]
 async fn a_postmaster_that_hangs_is_noticed_by_a_new_client() {
     let Some(mut place) = Place::new() else { return };

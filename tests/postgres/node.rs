@@ -1,4 +1,5 @@
-//! A node of the real world without its flows: what it shows, keeps and leaves alone.
+//! Tests a real node without its flows: what it reports, what it keeps and what it leaves
+//! untouched.
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -26,7 +27,7 @@ use crate::operations::Real;
 use crate::provision::basebackup::script;
 use crate::slow_start::{created, must, stop};
 
-/// It lets clients in: it is not one that is starting.
+/// The server accepts client connections, so it is not starting.
 #[actix::test]
 async fn a_server_that_refuses_our_login_is_shown_as_running() {
     let Some(place) = Place::new() else { return };
@@ -41,7 +42,8 @@ async fn a_server_that_refuses_our_login_is_shown_as_running() {
     assert_eq!(shown(Some(SqlFailure::default())), PgState::Running);
 }
 
-/// Each client that may change the configuration of the cluster can name them, and the daemon may be root.
+/// Any client that may change the cluster configuration can set the callbacks, and the daemon may
+/// run as root.
 #[actix::test]
 async fn callbacks_have_the_rights_of_postgresqls_account() {
     let Some(place) = Place::new() else { return };
@@ -71,7 +73,8 @@ async fn a_guard_that_is_well_is_not_replaced() {
     assert_eq!(known(&site), first);
 }
 
-/// PostgreSQL may be starting just then. A flow that stops it disarms the guard itself.
+/// PostgreSQL may be starting at that moment. A flow that stops PostgreSQL disarms the guard
+/// itself.
 #[actix::test]
 async fn a_guard_that_dies_before_a_start_is_replaced_by_an_armed_one() {
     let Some(place) = Place::new() else { return };
@@ -94,7 +97,8 @@ async fn a_guard_that_dies_before_a_start_is_replaced_by_an_armed_one() {
     guard::must_be_armed(&site.0, epoch).expect("a start may go on");
 }
 
-/// The housekeeping would replace a dead guard seconds later: PostgreSQL writes on without one.
+/// Periodic maintenance would replace a dead guard only seconds later. PostgreSQL would accept
+/// writes unguarded until then.
 #[actix::test]
 async fn a_guard_that_dies_is_replaced_at_once() {
     let Some(place) = Place::new() else { return };
@@ -117,7 +121,7 @@ async fn a_guard_that_dies_is_replaced_at_once() {
     watching.abort();
 }
 
-/// Gives the data directory the file by which it counts as a cluster's.
+/// Creates PG_VERSION, so that the data directory is recognized as a database cluster.
 fn looks_like_a_cluster(server: &Server) -> PathBuf {
     let version = server.data_dir.join("PG_VERSION");
     fs::write(&version, "15").expect("written");
@@ -125,7 +129,7 @@ fn looks_like_a_cluster(server: &Server) -> PathBuf {
     version
 }
 
-/// Attempts that fail again and again would fill the disk.
+/// Otherwise repeatedly failing attempts would fill the disk.
 #[actix::test]
 async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
     let Some(place) = Place::new() else { return };
@@ -144,7 +148,7 @@ async fn of_failed_attempts_three_are_kept_and_of_all_else_everything() {
     }
 }
 
-/// Half of a member's data, or a restore that took hours: a person may need it.
+/// An operator may need a member's partly rewound data, or a restore that took hours.
 #[actix::test]
 async fn what_a_rewind_or_a_restore_left_is_moved_aside_and_not_removed() {
     let Some(place) = Place::new() else { return };
@@ -160,7 +164,7 @@ async fn what_a_rewind_or_a_restore_left_is_moved_aside_and_not_removed() {
     }
 }
 
-/// No backup from before could be brought past what only this copy had.
+/// Otherwise no earlier backup could be recovered past the WAL that only this node had.
 #[actix::test]
 async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
     let Some(place) = Place::new() else { return };
@@ -189,7 +193,8 @@ async fn wal_that_waits_is_archived_before_its_cluster_is_moved_or_removed() {
     }
 }
 
-/// With a port in use the start would fail only after all of initdb; an earlier restore took hours.
+/// If the port is in use, the start would fail only after initdb has completed. An earlier restore
+/// may have taken hours.
 #[actix::test]
 async fn a_creation_needs_its_port_and_keeps_what_was_restored() {
     let Some(place) = Place::new() else { return };
@@ -206,7 +211,8 @@ async fn a_creation_needs_its_port_and_keeps_what_was_restored() {
     drop(taken);
 }
 
-/// A node whose method `pitr` restores a cluster, with these rules in `bootstrap.pg_hba`.
+/// Returns a node whose bootstrap method `pitr` restores a cluster, with `rules` in
+/// `bootstrap.pg_hba`.
 async fn restoring(place: &Place, rules: &str) -> Real {
     let programs = Server::find_bin_dir(None, None).expect("found before");
     let body = format!(
@@ -215,14 +221,15 @@ async fn restoring(place: &Place, rules: &str) -> Real {
         programs.display()
     );
     let command = script(place, "restore.sh", &body);
-    // The last of two equal keys counts.
+    // If a key appears twice, the last value wins.
     let more = format!(
         "bootstrap: {{dcs: {{ttl: 30}}, pg_hba: [{rules}], method: pitr, pitr: {{command: {command}}}}}\n"
     );
     Real::new(place.dir.path(), &more).await
 }
 
-/// Its replicas come from other addresses than those of the cluster that was backed up.
+/// The new cluster's replicas connect from different addresses than the replicas of the backed-up
+/// cluster.
 #[actix::test]
 async fn rules_of_the_file_follow_those_that_were_restored() {
     let Some(place) = Place::new() else { return };
@@ -240,7 +247,7 @@ async fn rules_of_the_file_follow_those_that_were_restored() {
     assert!(rules.contains("127.0.0.1/32"), "initdb's own stay: {rules}");
 }
 
-/// Its exit code 0 proves nothing.
+/// Exit code 0 from the restore command proves nothing.
 #[actix::test]
 async fn a_restored_cluster_is_looked_at_before_it_is_started() {
     let Some(place) = Place::new() else { return };
@@ -270,7 +277,7 @@ async fn a_copy_whose_server_ended_is_not_waited_for() {
     assert!(ended.says("died before it streamed"), "{ended}");
 }
 
-/// A primary serves clients even if it refuses our login, and load balancers go by its role.
+/// A primary serves clients even if it rejects Surus's login, and load balancers route by its role.
 #[actix::test]
 async fn a_primary_that_refuses_our_login_is_shown_as_one() {
     let Some(place) = Place::new() else { return };
@@ -294,7 +301,8 @@ async fn a_primary_that_refuses_our_login_is_shown_as_one() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// PostgreSQL shows only what is replayed, and a lost leader may have acknowledged the rest. Promise P2.
+/// After a restart PostgreSQL reports only the replayed WAL, but a lost leader may have
+/// acknowledged the rest (promise P2).
 #[actix::test]
 async fn a_standby_that_was_started_shows_all_that_it_holds() {
     let Some(mut place) = Place::new() else { return };
@@ -314,7 +322,7 @@ async fn a_standby_that_was_started_shows_all_that_it_holds() {
     assert!(shown.replay_lsn < end && shown.receive_lsn >= end, "{shown:?}");
 }
 
-/// A client that streams by a permanent slot finds it on the leader.
+/// A client that streams through a permanent slot must find the slot on the leader.
 #[actix::test]
 async fn a_leader_makes_the_permanent_slots() {
     let Some(place) = Place::new() else { return };
@@ -336,7 +344,7 @@ async fn a_leader_makes_the_permanent_slots() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// No leader is ahead of this copy any more: it may be the best one. Promise P4.
+/// No leader is ahead of this data anymore, so it may be the most advanced copy (promise P4).
 #[actix::test]
 async fn a_copy_is_not_removed_for_a_newer_one_that_is_not_attested() {
     let Some(place) = Place::new() else { return };
@@ -350,7 +358,8 @@ async fn a_copy_is_not_removed_for_a_newer_one_that_is_not_attested() {
     assert!(version.exists());
 }
 
-/// PostgreSQL goes on while its WAL fills the disk: only its statistics tell.
+/// PostgreSQL keeps running while unarchived WAL fills the disk. Only its statistics reveal the
+/// problem.
 #[actix::test]
 async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
     let Some(place) = Place::new() else { return };
@@ -363,7 +372,7 @@ async fn an_archive_that_refuses_wal_is_noticed_until_it_takes_some() {
         if !refuses {
             fs::write(&mended, "").expect("written");
         }
-        // The archiver is woken by each segment.
+        // Each completed segment wakes the archiver.
         sql(&server, "SELECT pg_catalog.txid_current()").await;
         sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
         let seen = async {

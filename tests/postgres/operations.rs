@@ -1,4 +1,4 @@
-//! The real operations under the contract that the simulated ones keep, too (`tests/sim/operations.rs`).
+//! Tests the real operations against the contract that the simulated operations also satisfy.
 use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::contract::{Site, holds};
 use crate::harness::{LONG, Place, open_to_all};
 use crate::ports::free_ports;
 
-/// A node of the real world, for its operations alone.
+/// A real node, used only to execute operations.
 pub struct Real(pub Rc<NodeContext>);
 
 fn config(dir: &Path) -> String {
@@ -37,8 +37,8 @@ fn config(dir: &Path) -> String {
 }
 
 impl Real {
-    /// A node with everything but its flows, as soon as it holds the lease. `more` are lines for the
-    /// section `postgresql`.
+    /// Builds a node with everything except its flows, and returns once it holds the lease. `more`
+    /// contains additional lines for the `postgresql` section.
     pub async fn new(dir: &Path, more: &str) -> Real {
         open_to_all(dir);
         let file = dir.join("surus.yml");
@@ -51,7 +51,7 @@ impl Real {
         while !context.view().lease.held {
             context.until_view_changes(Duration::from_secs(1)).await;
         }
-        // The test's own binary is no guard.
+        // The test binary cannot act as a guard, so use the `surus` binary.
         let server = context.server().expect("it has a server");
         make_data_dir(&server.data_dir, server.run_as.as_ref()).expect("mkdir");
         let home = server.held.home().expect("it has one");
@@ -73,12 +73,14 @@ impl Site for Real {
     async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
         let began = Instant::now();
         loop {
-            eprintln!("{operation:?}"); // shown where the contract is broken
-            // Unoptimised code has a copy of this large future on its stack for each operation of a test.
+            eprintln!("{operation:?}"); // printed if the contract is violated
+            // Box this large future, because an unoptimized build keeps a copy on the stack for
+            // each operation in a test.
             let work = Box::pin(execute(self.0.clone(), operation.clone()));
             let done = tokio::time::timeout(LONG, work).await;
             let done = done.map_err(|_| String::from("it does not end"))?;
-            // On a busy machine that takes longer than Surus waits: its flows order it again, too.
+            // On a busy machine an operation can exceed Surus's timeouts. The flows also retry in
+            // that case.
             let is_late = |why: &Problem| {
                 why.says("did not answer within") || why.says("the guard") && why.says("not answer")
             };
@@ -100,7 +102,7 @@ async fn real_operations_keep_the_contract() {
     holds(&mut site).await;
 }
 
-/// Each of the two daemons would stop the PostgreSQL of the other.
+/// Each of the two daemons would stop the other's PostgreSQL.
 #[actix::test]
 async fn a_second_daemon_on_a_data_directory_does_not_begin() {
     let Some(place) = Place::new() else { return };
@@ -119,7 +121,7 @@ async fn a_second_daemon_on_a_data_directory_does_not_begin() {
     assert!(refused.says("another Surus daemon"), "{refused}");
 }
 
-/// Its standbys would look for it at the port of before.
+/// Otherwise the standbys would connect to the previous port.
 #[actix::test]
 async fn the_others_are_told_where_a_server_listens_by_now() {
     let Some(place) = Place::new() else { return };
@@ -138,7 +140,7 @@ async fn the_others_are_told_where_a_server_listens_by_now() {
     tokio::time::timeout(LONG, told).await.expect("the log has it");
 }
 
-/// After a restart copies of slots would have counted as ready that are not.
+/// Otherwise, after a restart, slot copies that are not ready would be treated as ready.
 #[actix::test]
 async fn a_note_on_logical_slots_that_failed_is_written_again() {
     let Some(place) = Place::new() else { return };

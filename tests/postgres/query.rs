@@ -1,4 +1,4 @@
-//! `surus ctl query`: a server is asked for the role that its member has in the listing.
+//! Tests that `surus ctl query` verifies that a server has the role listed for its member.
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::Place;
 
-/// Address of a REST interface that lists these members, whatever it is asked.
+/// Starts a REST server that answers every request with these members, and returns its address.
 fn listing(members: Value) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it listens").to_string();
@@ -24,7 +24,7 @@ fn listing(members: Value) -> String {
     address
 }
 
-/// A replica that was promoted a moment ago is still listed as one.
+/// A replica that was just promoted is still listed as a replica.
 #[tokio::test]
 async fn a_statement_for_a_replica_runs_on_no_primary() {
     let Some(mut place) = Place::new() else { return };

@@ -1,4 +1,4 @@
-//! A server's life: created, started, copied, promoted, stopped, rewound.
+//! Tests the lifecycle of a server: initdb, start, base backup, promotion, stop and rewind.
 use std::path::Path;
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ async fn a_cluster_is_created_started_and_stopped() {
     assert!(was_primary && clean && lsn == stopped.checkpoint);
 }
 
-/// The daemon's own sessions keep their settings, whatever an operator gives the role.
+/// The daemon's sessions keep their settings regardless of what an operator sets for the role.
 #[tokio::test]
 async fn a_users_session_has_the_settings_of_its_role() {
     let Some(mut place) = Place::new() else { return };
@@ -153,7 +153,7 @@ async fn a_replica_is_copied_streams_and_is_promoted() {
     let sender = facts_when(&primary, |f| !f.replication.is_empty()).await;
     assert_eq!(sender.replication[0].usename, "replicator");
     assert!(!replica.inspect().await.expect("look").running_as_primary);
-    // A promotion is given up where neither of the two moves.
+    // A promotion is abandoned if neither of these two values advances.
     let (position, segment) = replica.replay_progress().await;
     assert!(position.is_some_and(|position| position.0 > 0), "{position:?}");
     assert!(segment.as_ref().is_some_and(|name| name.len() == 24), "{segment:?}");
@@ -171,7 +171,8 @@ async fn a_replica_is_copied_streams_and_is_promoted() {
     assert_eq!(next_life.is_promoted(pid), Ok(true), "it may write, whatever its files say");
 }
 
-/// No order to promote is looked at while the archive is asked; PostgreSQL ends when that program does.
+/// PostgreSQL ignores a promotion request while `restore_command` is running, and exits if that
+/// command is killed.
 #[tokio::test]
 async fn a_restore_command_that_hangs_is_found_and_got_rid_of() {
     let Some(mut place) = Place::new() else { return };
@@ -200,8 +201,9 @@ async fn a_restore_command_that_hangs_is_found_and_got_rid_of() {
     assert_eq!(replica.promote(LONG).await.expect("promoted").0, 2);
 }
 
-/// Replay waits for a query that is in its way, without a limit where reports have to get through.
-/// Source: cityofaustin/atd-data-tech#11380, ministryofjustice/modernisation-platform-environments#11837.
+/// Replay waits for conflicting queries, without a limit on servers that are configured to let
+/// reports finish. Source: cityofaustin/atd-data-tech#11380,
+/// ministryofjustice/modernisation-platform-environments#11837.
 #[tokio::test]
 async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
     let Some(mut place) = Place::new() else { return };
@@ -230,7 +232,8 @@ async fn a_promotion_does_not_wait_for_the_clients_of_a_standby() {
     assert!(reader.run("SELECT 1").await.is_err(), "its session was ended");
 }
 
-/// PostgreSQL takes the highest number that was set aside for the newest timeline, and would not start.
+/// PostgreSQL treats the highest reserved timeline ID as the latest timeline and would refuse to
+/// start.
 #[tokio::test]
 async fn a_standby_whose_promotion_was_given_up_starts_again() {
     let Some(mut place) = Place::new() else { return };
@@ -243,7 +246,8 @@ async fn a_standby_whose_promotion_was_given_up_starts_again() {
     facts_when(&replica, |f| f.replication_state.as_deref() == Some("streaming")).await;
 }
 
-/// What it has received decides who leads next; its control file is written later.
+/// The received WAL decides which standby becomes the next leader. The control file is updated only
+/// later.
 #[tokio::test]
 async fn a_standby_that_streams_no_more_knows_its_timeline() {
     let Some(mut place) = Place::new() else { return };
@@ -252,7 +256,8 @@ async fn a_standby_that_streams_no_more_knows_its_timeline() {
     let third = place.replica("three", &first).await;
     third.write_passfile(&remote(&next, "replicator").passfile).await.expect("written");
     third.reload_with(&files(&third, Some(&next))).await.expect("reload");
-    // The first one writes on by itself, and a standby that had more of that than the next one could not follow it.
+    // The first server keeps writing WAL in the background. A standby that received more of it than
+    // the next leader did could not follow that leader.
     let sends = |facts: &SqlFacts| facts.replication.iter().any(|one| one.state == "streaming");
     facts_when(&next, sends).await;
     assert_eq!(next.promote(LONG).await.expect("promoted").0, 2);
@@ -293,7 +298,7 @@ async fn a_killed_postmaster_is_noticed_and_restarted() {
     assert_eq!(facts(&server).await.timeline, 1);
 }
 
-/// After a reboot the pid in a socket's lock may be another program's of the same account.
+/// After a reboot, the PID in a socket lock file may belong to another process of the same OS user.
 #[tokio::test]
 async fn a_lock_of_a_socket_with_a_pid_of_another_program_is_removed() {
     use std::os::unix::process::CommandExt;
@@ -319,7 +324,7 @@ async fn a_lock_of_a_socket_with_a_pid_of_another_program_is_removed() {
     other.wait().expect("reaped");
 }
 
-/// So a server leaves it that is killed while it starts.
+/// A server that is killed during startup leaves an empty lock file.
 #[tokio::test]
 async fn an_empty_lock_of_a_socket_is_removed() {
     let Some(mut place) = Place::new() else { return };
@@ -339,7 +344,7 @@ async fn a_stop_escalates() {
     let stopped = server.stop(StopMode::Immediate, None).await.expect("stop");
     assert_eq!((stopped.clean, stopped.by), (false, StoppedBy::Immediate));
     let pid = server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
-    // A frozen postmaster obeys nothing but SIGKILL.
+    // A frozen postmaster responds only to SIGKILL.
     kill(pid, Unix::STOP);
     let short = Some(Duration::from_millis(200));
     let stopped = server.stop(StopMode::Fast, short).await.expect("stop");
@@ -359,7 +364,7 @@ async fn a_diverged_primary_is_rewound() {
     two.checkpoint().await.expect("checkpoint");
     sql(&one, "CREATE TABLE lost AS SELECT 1 AS x").await;
     sql(&two, "CREATE TABLE kept AS SELECT 1 AS x").await;
-    // A crashed primary that was already told to become a standby: the harder case.
+    // Test the harder case: a crashed primary that already has a `standby.signal`.
     one.stop(StopMode::Immediate, None).await.expect("stop");
     std::fs::write(one.data_dir.join("standby.signal"), "").expect("write");
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
@@ -378,8 +383,8 @@ async fn a_diverged_primary_is_rewound() {
     assert_eq!(found.await.as_deref(), Some("t"));
 }
 
-/// A directory without PG_VERSION is not started and not taken for a whole one; what the version
-/// decides is decided by the binaries'.
+/// A directory without PG_VERSION is neither started nor treated as complete. Version-dependent
+/// decisions use the version of the binaries.
 /// Spec: EX-48.
 #[tokio::test]
 async fn without_pg_version_the_binaries_say_which_it_is() {
@@ -397,8 +402,8 @@ async fn without_pg_version_the_binaries_say_which_it_is() {
     assert!(error.expect_err("PostgreSQL refuses").says("PG_VERSION"));
 }
 
-/// What was taken of a running server and never recovered looks like one that crashed. Crash
-/// recovery, which pg_rewind begins with, would make it a primary of half a copy.
+/// A base backup that was never recovered looks like a crashed server. pg_rewind starts with crash
+/// recovery, which would turn the inconsistent backup into a primary.
 /// Spec: M-22.
 #[tokio::test]
 async fn a_backup_is_never_crash_recovered() {
@@ -408,7 +413,7 @@ async fn a_backup_is_never_crash_recovered() {
     let three = place.server("three");
     let from = remote(&one, "replicator");
     three.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
-    // As if somebody had put it there: no mark of ours.
+    // Remove Surus's marker, as if an operator had put the backup there.
     three.mark_finished().expect("no mark");
     let found = three.inspect().await.expect("look").data;
     let is_led = !matches!(found, DataDirectory::Present { was_primary: false, clean: false, .. });
@@ -429,8 +434,8 @@ async fn a_backup_is_never_crash_recovered() {
     three.start(&files(&three, Some(&one)), LONG, Ready::Accepting).await.expect("as a standby");
 }
 
-/// Two replicas that know nothing of each other both begin timeline 2. pg_rewind sees nothing to do
-/// while nobody begins another, and mixes the WAL files of the two afterwards.
+/// Two replicas each start timeline 2 independently. pg_rewind finds nothing to do until a further
+/// timeline starts, and then mixes the WAL files of the two.
 #[tokio::test]
 async fn a_timeline_of_the_same_number_is_told_apart() {
     let Some(mut place) = Place::new() else { return };
@@ -466,8 +471,9 @@ async fn a_timeline_of_the_same_number_is_told_apart() {
     assert_eq!(three.namesake(&leader).await, Ok(None));
 }
 
-/// A unit protects the daemon from the kernel's killer, and the postmaster with it; its sessions have the usual
-/// score. Every account may raise a score and take that back, so that the test needs no rights.
+/// A systemd unit protects the daemon from the OOM killer, and the postmaster inherits the
+/// protection. Backends get the default score. Any user may raise a score and lower it again, so
+/// the test needs no privileges.
 /// Spec: PKG-2.
 #[tokio::test]
 async fn a_session_is_killed_for_memory_before_its_postmaster() {

@@ -1,4 +1,5 @@
-//! A shutdown that is written and held up by somebody else ends, with everybody who was left.
+//! Tests that a shutdown completes when another process blocks it, and that all remaining processes
+//! are terminated.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -13,7 +14,7 @@ use rustix::process::Signal;
 
 use super::harness::{LONG, Place, files, kill, no_sync, remote, sql};
 
-/// Longer than this test is given.
+/// A timeout that exceeds the time limit of the test.
 const NEVER: Duration = Duration::from_secs(3600);
 
 /// Spec: SW-4.
@@ -49,7 +50,8 @@ async fn an_archive_command_that_hangs_holds_up_no_stop() {
     }
 }
 
-/// Its walsender waits for room in the connection, and the shutdown checkpoint for the walsender.
+/// The client's walsender waits for space in the socket buffer, and the shutdown checkpoint waits
+/// for the walsender.
 #[tokio::test]
 async fn a_frozen_client_of_logical_decoding_holds_up_no_stop() {
     let Some(mut place) = Place::new() else { return };
@@ -82,7 +84,7 @@ async fn a_frozen_client_of_logical_decoding_holds_up_no_stop() {
     client.wait().expect("reaped");
 }
 
-/// It is no standby, and its walsender has WAL that it does not take.
+/// The client is not a standby, and it does not accept the WAL that its walsender has to send.
 #[tokio::test]
 async fn a_frozen_receiver_of_wal_holds_up_no_stop() {
     let Some(mut place) = Place::new() else { return };
@@ -107,13 +109,15 @@ async fn a_frozen_receiver_of_wal_holds_up_no_stop() {
     sql(&server, "CREATE TABLE bulk (x text)").await;
     sql(&server, "INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 50000)").await;
     let stopped = server.stop(StopMode::Fast, Some(LONG / 2)).await.expect("stop");
-    // Once everything is written, what is left may be ended by any means.
+    // Once the shutdown checkpoint is written, the remaining processes may be terminated by any
+    // means.
     assert!(stopped.clean && stopped.by < StoppedBy::Kill, "{stopped:?}");
     client.kill().expect("killed");
     client.wait().expect("reaped");
 }
 
-/// The shutdown checkpoint waited for its walsender, and the stop ended by force.
+/// Otherwise the shutdown checkpoint would wait for the replica's walsender, and the stop would
+/// have to be forced.
 #[tokio::test]
 async fn a_frozen_replica_under_load_holds_up_no_stop() {
     let Some(mut place) = Place::new() else { return };
@@ -132,7 +136,8 @@ async fn a_frozen_replica_under_load_holds_up_no_stop() {
     assert!(stopped.clean && stopped.by < StoppedBy::Kill, "{stopped:?}");
 }
 
-/// By default PostgreSQL itself ends the walsender of a silent client after a minute, in time for these tests.
+/// Disables `wal_sender_timeout`. By default PostgreSQL terminates the walsender of an unresponsive
+/// client after a minute, which would be early enough for these tests to pass.
 async fn wait_for_ever(server: &surus::host::postgres::Server) {
     sql(server, "ALTER SYSTEM SET wal_sender_timeout = 0").await;
     sql(server, "SELECT pg_catalog.pg_reload_conf()").await;
@@ -142,8 +147,8 @@ async fn value(server: &surus::host::postgres::Server, text: &str) -> String {
     sql(server, text).await.unwrap_or_default()
 }
 
-/// WAL that was not archived is offered to the archive before its server's data are changed. While
-/// archiving is paused it waits, and has to be kept.
+/// Unarchived WAL is sent to the archive before the server's data is changed. While archiving is
+/// paused, that WAL stays pending and must be kept.
 #[tokio::test]
 async fn a_stopped_server_shows_how_it_archives() {
     let Some(mut place) = Place::new() else { return };
@@ -162,7 +167,7 @@ async fn a_stopped_server_shows_how_it_archives() {
     }
 }
 
-/// PostgreSQL does not start with a damaged control file, and the position in it may be any.
+/// PostgreSQL does not start with a corrupt control file, and the LSN in it cannot be trusted.
 #[tokio::test]
 async fn a_control_file_with_a_flipped_bit_is_broken_data() {
     let Some(mut place) = Place::new() else { return };
@@ -170,14 +175,14 @@ async fn a_control_file_with_a_flipped_bit_is_broken_data() {
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
     let path = server.data_dir.join("global/pg_control");
     let mut bytes = fs::read(&path).expect("it is there");
-    bytes[270] ^= 1; // in the nonce: nothing that is read has changed
+    bytes[270] ^= 1; // in the nonce, which Surus does not read
     fs::write(&path, bytes).expect("written");
     let found = server.inspect().await.expect("a look").data;
     assert!(matches!(found, DataDirectory::Broken { .. }), "{found:?}");
     assert!(server.control().await.expect_err("damaged").says("its checksum is wrong"));
 }
 
-/// Whoever takes it for a primary would let it write without its last position being compared.
+/// If it were treated as a primary, it could accept writes without a comparison of its last LSN.
 #[tokio::test]
 async fn a_stopped_primary_with_a_signal_file_is_one_no_more() {
     let Some(mut place) = Place::new() else { return };
@@ -202,9 +207,9 @@ fn owned((name, value): (&str, &str)) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-/// A server in single-user mode was taken for a postmaster: its stop waited for ever, as SIGINT
-/// only ends its statement, and a reload during the crash recovery before pg_rewind took away the
-/// restore_command of pg_rewind.
+/// A server in single-user mode must not be mistaken for a postmaster. Stopping it would wait
+/// forever, because SIGINT only cancels its statement. A reload during the crash recovery before
+/// pg_rewind would also remove pg_rewind's `restore_command`.
 #[tokio::test]
 async fn a_server_of_one_session_is_no_postmaster() {
     let Some(mut place) = Place::new() else { return };

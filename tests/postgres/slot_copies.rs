@@ -1,4 +1,4 @@
-//! Copies of logical slots, which Surus makes up to PostgreSQL 16.
+//! Tests the copies of logical slots that Surus makes on PostgreSQL 16 and earlier.
 use surus::host::postgres::Server;
 use surus::host::postgres::conf::files::ConfFiles;
 use surus::host::postgres::postmaster::start::Ready;
@@ -14,15 +14,16 @@ fn decoding(server: &Server, upstream: Option<&Server>) -> ConfFiles {
     files
 }
 
-/// Consumes the changes of the slot; returns the number of rows.
+/// Consumes the slot's changes and returns the number of rows.
 async fn consume(server: &Server) -> u32 {
     let rows = "SELECT count(*) FROM pg_logical_slot_get_changes('cdc', NULL, NULL) \
                 WHERE data LIKE 'table public.t:%'";
     sql(server, rows).await.and_then(|count| count.parse().ok()).expect("a number")
 }
 
-/// A transaction was under way where the slot begins, and has ended; another one, begun behind that, has not. A copy
-/// by which decoding did not know of them gave its consumer nothing until both were over.
+/// One transaction was in progress at the slot's start and has finished. A second one started later
+/// and is still open. If the copied slot did not know about them, its consumer would receive
+/// nothing until both had finished.
 /// Spec: SL-21.
 #[tokio::test]
 async fn a_copied_slot_misses_nothing_beside_long_transactions() {

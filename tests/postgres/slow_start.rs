@@ -1,4 +1,4 @@
-//! Starts that wait for a program of the operator's, or for recovery.
+//! Tests server starts that wait for an operator-supplied command or for recovery.
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -47,7 +47,8 @@ pub async fn created(dir: &Path, more: &str) -> Real {
     site
 }
 
-/// After a full stop each start gave the archive a minute, and was given up after ten seconds, for ever.
+/// Otherwise, after a full cluster stop, every start would give the archive a minute and be
+/// abandoned after ten seconds, forever.
 #[actix::test]
 async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
     let Some(place) = Place::new() else { return };
@@ -66,11 +67,13 @@ async fn a_start_while_nobody_leads_waits_for_no_archive_that_hangs() {
     let kept = server.kept_for_archive().expect("read");
     let waits = server.waiting_for_archive().expect("read");
     assert!(waiting.iter().all(|name| kept.contains(name) || waits.contains(name)));
-    // Within five seconds the archive had its time, and so had the copies.
+    // A start that took at most five seconds has finished both the archiving attempt and the
+    // copies.
     assert!(kept == waiting || lasted > Duration::from_secs(5), "housekeeping offers them");
 }
 
-/// An archive that is away and a disk that it has filled would have kept the cluster down.
+/// Otherwise an unavailable archive, and the disk that filled up as a result, would keep the
+/// cluster down.
 #[actix::test]
 async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
     let Some(place) = Place::new() else { return };
@@ -85,7 +88,8 @@ async fn a_start_while_nobody_leads_needs_no_room_for_waiting_wal() {
     assert!(!waiting.is_empty() && server.waiting_for_archive() == Ok(waiting), "they stay");
 }
 
-/// A standby leaves archiving to its leader, which counts all that it has received as archived.
+/// A standby leaves archiving to its leader, which treats all the WAL that it received as already
+/// archived.
 #[actix::test]
 async fn a_former_primary_archives_what_waits_before_it_follows() {
     let Some(place) = Place::new() else { return };
@@ -106,8 +110,8 @@ async fn a_former_primary_archives_what_waits_before_it_follows() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// During a start the housekeeping finds no server to reload, and would take the change for one
-/// that is in force.
+/// During a start, periodic maintenance finds no server to reload and would treat the change as
+/// applied.
 #[actix::test]
 async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
     let Some(place) = Place::new() else { return };
@@ -116,7 +120,7 @@ async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
     site.0.seen.borrow_mut().versions.dynamic = Some(1);
     let start = primary(&site);
     let change = async {
-        // The start has read the configuration when it writes its files.
+        // The start has already read the configuration by the time it writes the files.
         let conf = site.0.server().expect("it has one").data_dir.join("postgresql.conf");
         std::fs::remove_file(&conf).expect("it is there");
         while !conf.exists() {
@@ -131,11 +135,12 @@ async fn a_configuration_that_comes_during_a_start_is_not_forgotten() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// A guard may have stopped it while the daemon was away: that is no fault of the cluster that is being made.
+/// The guard may have stopped the server while the daemon was down. That is not a failure of the
+/// cluster being bootstrapped.
 #[actix::test]
 async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
     let Some(place) = Place::new() else { return };
-    // These lines go on with the section `authentication`.
+    // This line continues the `authentication` section.
     let more = "    rewind: {username: mender, password: c-secret}\n";
     let mut site = Real::new(place.dir.path(), more).await;
     let (epoch, start) = (site.epoch(), primary(&site));
@@ -154,8 +159,8 @@ async fn a_step_of_the_creation_starts_the_server_that_it_needs() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// PostgreSQL asks the archive before it accepts a connection: after a full stop no node could lead.
-/// Source: zalando/spilo#723, wal-g/wal-g#1198.
+/// PostgreSQL runs `restore_command` before it accepts connections, so no node could become leader
+/// after a full cluster stop. Source: zalando/spilo#723, wal-g/wal-g#1198.
 #[actix::test]
 async fn a_standby_starts_though_its_restore_command_hangs() {
     let Some(place) = Place::new() else { return };
@@ -178,8 +183,8 @@ async fn a_standby_starts_though_its_restore_command_hangs() {
     must(&mut site, stop(StopMode::Immediate)).await;
 }
 
-/// `timeout -s KILL` ends it so, and PostgreSQL ends then. Once the leader was gone no standby started again, and
-/// no member could lead.
+/// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Once the leader
+/// is lost, no standby could otherwise restart and no member could become leader.
 #[actix::test]
 async fn a_standby_starts_though_its_restore_command_is_killed() {
     let Some(place) = Place::new() else { return };
@@ -192,7 +197,8 @@ async fn a_standby_starts_though_its_restore_command_is_killed() {
     must(&mut site, stop(StopMode::Fast)).await;
 }
 
-/// The daemon was started anew while its leader recovered: the leader counted as writing.
+/// If the daemon restarts while the leader's server is in recovery, the server must not be treated
+/// as writable yet.
 #[actix::test]
 async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
     let Some(place) = Place::new() else { return };
@@ -216,15 +222,16 @@ async fn a_start_that_is_resumed_waits_for_the_end_of_recovery() {
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
 }
 
-/// A copy that may have taken hours was thrown away for that, and made anew while the port was in use.
+/// Otherwise a base backup that may have taken hours would be discarded and repeated for as long as
+/// the port is in use.
 #[actix::test]
 async fn a_port_in_use_is_no_fault_of_the_data() {
     let Some(place) = Place::new() else { return };
-    // The reason is in the collector's file then.
+    // With the logging collector enabled, the reason is in the collector's log file.
     let more = "  parameters: {logging_collector: 'on'}\n";
     let mut site = created(place.dir.path(), more).await;
     must(&mut site, stop(StopMode::Fast)).await;
-    must(&mut site, Operation::ExamineCopy).await; // of the end before nothing is asked
+    must(&mut site, Operation::ExamineCopy).await; // the previous shutdown is not examined
     let port = site.0.postgresql().expect("its section").port;
     let taken = TcpListener::bind(("127.0.0.1", port)).expect("it is free");
     let refused = site.execute(standby()).await.expect_err("the port is in use");

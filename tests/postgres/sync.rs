@@ -1,4 +1,5 @@
-//! The names of synchronous standbys, as PostgreSQL has them and as the next life finds them.
+//! Tests how `synchronous_standby_names` takes effect in PostgreSQL and how a restarted daemon
+//! recovers it.
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ use crate::harness::{LONG, Place, files, kill, no_sync, sql};
 use crate::operations::Real;
 use crate::slow_start::{created, must, standby, stop};
 
-/// A primary in synchronous mode, with the log's word for it.
+/// Returns a primary whose replicated configuration enables synchronous mode.
 async fn synchronous_primary(place: &Place, strict: bool) -> Real {
     let mut site = created(place.dir.path(), "").await;
     let epoch = site.epoch();
@@ -36,7 +37,8 @@ async fn synchronous_primary(place: &Place, strict: bool) -> Real {
     site
 }
 
-/// Names are in force within seconds, or the node orders them again with its next cycle.
+/// Sets the names and retries until they take effect. The operation times out after seconds, and a
+/// real node also retries in its next HA loop iteration.
 async fn put_in_force(site: &mut Real, names: &str) {
     let began = Instant::now();
     let set = || Operation::SetSynchronousStandbyNames { value: names.into() };
@@ -45,7 +47,7 @@ async fn put_in_force(site: &mut Real, names: &str) {
     }
 }
 
-/// And only while that is so may the former leader be counted on.
+/// The former leader may be relied on only while the new leader has acknowledged no commit.
 /// Spec: QC-22, QC-23.
 #[actix::test]
 async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_on() {
@@ -60,7 +62,8 @@ async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_
     let answer = tokio::time::timeout(Duration::from_secs(1), commit).await;
     assert!(answer.is_err(), "no standby is there: {answer:?}");
 
-    // That one waits, and so has not ended. One that asked to wait for nobody has.
+    // That commit is waiting, so it has not finished. A commit that opts out of waiting does
+    // finish.
     let from_the_start = |site: &Real| {
         let sql = site.0.seen.borrow().server.sql.clone().expect("it answers");
         sql.names_from_the_start
@@ -74,7 +77,8 @@ async fn strict_mode_acknowledges_nothing_from_the_first_commit_of_a_new_leader_
     names_go_once_postgresql_has_read_it(&mut site).await;
 }
 
-/// Else commits would wait for ever for standbys that the log does not have any more.
+/// Checks that the names are treated as cleared only after PostgreSQL has reloaded. Otherwise
+/// commits would wait forever for standbys that are no longer in the replicated state.
 async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
     let clear = Operation::SetSynchronousStandbyNames { value: String::new() };
     let server = site.0.server().expect("it has one");
@@ -88,8 +92,8 @@ async fn names_go_once_postgresql_has_read_it(site: &mut Real) {
     assert_eq!(shown.as_deref(), Some(""));
 }
 
-/// A setting that PostgreSQL shows is in force only once its checkpointer has read it. And a daemon
-/// that comes back must not take away names on which the log counts.
+/// A value that `SHOW` reports takes effect only after the checkpointer has read it. A restarted
+/// daemon must also keep the names that the replicated state relies on.
 #[actix::test]
 async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
     let Some(place) = Place::new() else { return };
@@ -104,17 +108,18 @@ async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
     let outcome = site.execute(set).await;
     kill(pid, Signal::CONT);
     assert!(outcome.is_err(), "no commit waits yet");
-    // The checkpointer reads its files only after what it flushes.
+    // The checkpointer reloads its configuration only after finishing its current flush.
     put_in_force(&mut site, "n2").await;
 
-    // The housekeeping had begun to write the files before the names were set.
+    // Simulate periodic maintenance that started writing the files before the names were set.
     assert_eq!(server.reload_with(&late).await, Ok(false), "what is newer stays");
     site.0.sync_names.take();
     let files = config_files::files(&site.0, &server, None).await.expect("files");
     let text = files.postgresql_conf.expect("a file");
     assert!(text.contains("synchronous_standby_names = 'n2'"), "{text}");
 
-    // Another leads for a while. Commits of the next time here must not wait for whoever was there then.
+    // Another member leads for a while. When this node leads again, commits must not wait for its
+    // former standbys.
     must(&mut site, stop(StopMode::Immediate)).await;
     must(&mut site, standby()).await;
     let files = config_files::files(&site.0, &server, None).await.expect("files");
@@ -122,7 +127,8 @@ async fn synchronous_names_are_in_force_when_they_are_said_to_be_and_stay() {
     assert!(!text.contains("synchronous_standby_names = 'n2'"), "{text}");
 }
 
-/// Its commit is a short one, and may be acknowledged before the next look. Promise P2.
+/// Committing a prepared transaction is quick and may be acknowledged before the next check
+/// (promise P2).
 #[tokio::test]
 async fn a_prepared_transaction_counts_as_one_that_has_ended() {
     let Some(mut place) = Place::new() else { return };
@@ -133,7 +139,8 @@ async fn a_prepared_transaction_counts_as_one_that_has_ended() {
     wanted.postgresql_conf.get_or_insert_default().push_str(more);
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect("start");
     server.await_commits_wait(LONG, None).await.expect("no standby confirms them");
-    // Behind the commit that was seen to wait, which may end only now.
+    // Take a transaction ID after that of the commit that was observed waiting, which may finish
+    // only now.
     let next = "SET synchronous_commit TO local; SELECT pg_catalog.txid_current() + 1";
     let first = sql(&server, next).await.and_then(|next| next.parse().ok());
     assert_eq!(server.await_commits_wait(LONG, first).await, Ok(true));
@@ -143,7 +150,8 @@ async fn a_prepared_transaction_counts_as_one_that_has_ended() {
     assert_eq!(server.await_commits_wait(LONG, first).await, Ok(false));
 }
 
-/// After a change of leader clients hung for seconds, until the standby reported by itself.
+/// Otherwise clients would hang for seconds after a leader change, until the standby's next
+/// periodic status report.
 #[tokio::test]
 async fn a_commit_ends_when_its_new_standby_has_it_already() {
     let Some(mut place) = Place::new() else { return };
@@ -167,17 +175,18 @@ async fn a_commit_ends_when_its_new_standby_has_it_already() {
         assert!(!commit.is_finished(), "it does not wait");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    // The standby has reported all that there is, and reports no more by itself: the WAL writer's next turn, 200 ms
-    // later, was the last reason.
+    // Wait until the standby has reported all WAL and has no reason to report again. The last
+    // trigger is the WAL writer's next cycle, 200 ms later.
     tokio::time::sleep(Duration::from_secs(1)).await;
     name("*").await;
     server.release_waiting().await.expect("it answers");
-    // After half a minute a receiver that hears nothing would report by itself.
+    // A walreceiver that receives nothing would send a report anyway after 30 seconds.
     let ended = tokio::time::timeout(Duration::from_secs(20), commit).await;
     ended.expect("at once").expect("no panic").expect("committed");
 }
 
-/// Else it reports every ten seconds, and whenever the background writer notes the transactions that run.
+/// Makes the standby report only when it receives new WAL. By default it also reports every ten
+/// seconds and whenever the background writer logs the running transactions.
 async fn reports_new_wal_alone(standby: &Server, primary: &Server) {
     let mut wanted = files(standby, Some(primary));
     let conf = wanted.postgresql_conf.get_or_insert_default();

@@ -1,4 +1,5 @@
-//! What lies on the disk and who may use it: moving aside, copies, slots, roles, mounts.
+//! Tests the contents and ownership of the data directory: moving aside, base backups, slots, roles
+//! and mount points.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ async fn a_cluster_moves_aside_with_wal_and_tablespace() {
     assert!(space.join("precious").exists());
     let moved_wal = std::fs::read_link(aside.join("pg_wal")).expect("a link");
     assert_eq!(moved_wal, PathBuf::from(format!("{}.failed", wal.display())));
-    // What was moved aside is still a whole cluster.
+    // The moved-aside directory is still a complete database cluster.
     let old = Server { data_dir: aside.clone(), ..server.clone() };
     place.servers.push(old.clone());
     old.start(&files(&old, None), LONG, Ready::ReadWrite).await.expect("start");
@@ -97,7 +98,7 @@ async fn divergence_is_told_from_the_leaders_history() {
     facts_when(&three, streaming).await;
     let before = three.lineage(&remote(&one, "replicator")).await.expect("lineage");
     assert_eq!((before.timeline, before.history.len()), (1, 0));
-    // An orderly exchange: everything reaches the standbys before the primary is down.
+    // Perform a clean switchover: all WAL reaches the standbys before the primary stops.
     let end = one.stop(StopMode::Fast, Some(LONG)).await.expect("stop").checkpoint;
     facts_when(&two, |f| f.replay_lsn > end).await;
     three.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -110,13 +111,13 @@ async fn divergence_is_told_from_the_leaders_history() {
     assert!(!verdict.yes, "{verdict:?}");
     let verdict = three.check_divergence(&leader, None).await.expect("verdict");
     assert!(!verdict.yes, "{verdict:?}");
-    // A standby's control file is as old as its last restartpoint; it may have replayed more than
-    // the leader has.
+    // A standby's control file reflects only its last restartpoint. The standby may have replayed
+    // more WAL than the leader has.
     let replayed = Some(Lsn(leader.history[0].at.0 + 1));
     let verdict = three.check_divergence(&leader, replayed).await.expect("verdict");
     assert!(verdict.yes && verdict.because.contains("we reach"), "{verdict:?}");
 
-    // One that went on alone on the old timeline has diverged.
+    // A server that continued writing on the old timeline has diverged.
     one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
     sql(&one, "CREATE TABLE alone AS SELECT 1 AS x").await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
@@ -174,7 +175,8 @@ async fn slots_are_made_and_only_named_ones_dropped() {
     assert!(changes.problems[0].contains("Not A Slot"), "{changes:?}");
 }
 
-/// An operator who lowers wal_level beside one must not lose the server: PostgreSQL would not start.
+/// PostgreSQL does not start if `wal_level` is lowered while a logical slot exists. An operator who
+/// does this must not lose the server.
 #[tokio::test]
 async fn a_logical_slot_is_seen_while_the_server_is_down() {
     let Some(mut place) = Place::new() else { return };
@@ -201,7 +203,7 @@ async fn a_logical_slot_is_seen_while_the_server_is_down() {
     assert_eq!(server.has_logical_slots(), Ok(true));
 }
 
-/// PostgreSQL would not start with half a slot.
+/// PostgreSQL would not start with a truncated slot state file.
 #[tokio::test]
 async fn half_a_slot_is_not_put_into_place() {
     let Some(mut place) = Place::new() else { return };
@@ -219,7 +221,7 @@ async fn roles_are_mended_and_the_script_finishes_the_cluster() {
     let Some(mut place) = Place::new() else { return };
     let server = place.primary("one").await;
     server.create_roles(&roles()).await.expect("again");
-    // PostgreSQL logs a statement that fails, too.
+    // PostgreSQL also logs statements that fail.
     let mut reserved = roles();
     reserved.iter_mut().for_each(|role| role.name.insert_str(0, "pg_"));
     server.create_roles(&reserved).await.expect_err("such names are PostgreSQL's own");
@@ -238,7 +240,7 @@ async fn roles_are_mended_and_the_script_finishes_the_cluster() {
     server.post_bootstrap(&command, &dsn, line).await.expect("finished");
     let made = sql(&server, "SELECT 1 FROM pg_database WHERE datname = 'made'").await;
     assert_eq!(made.as_deref(), Some("1"));
-    // Surus's own statements are not logged, whatever the users' are.
+    // Surus's own statements are not logged, even if users' statements are.
     assert!(log().contains("statement: CREATE DATABASE made"), "{}", log());
     assert!(!log().contains("FROM pg_database"), "{}", log());
     let error = server.post_bootstrap("sh -c 'exit 5'", &dsn, line).await.expect_err("exit 5");
@@ -275,7 +277,8 @@ async fn facts_survive_a_lost_connection() {
     let which = "SELECT pid FROM pg_stat_activity WHERE application_name = 'Surus heartbeat'";
     let backend = sql(&server, which).await.expect("a pid").parse().expect("a number");
     kill(backend, Unix::TERM);
-    // Without the reactor: the monitor hears of its lost connection only when it asks.
+    // Sleep without running the reactor, so that the monitor notices the lost connection only when
+    // it queries.
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(monitor.facts(&server.connection).await.expect("facts").timeline, first.timeline);
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
@@ -285,8 +288,8 @@ async fn facts_survive_a_lost_connection() {
     assert!(again.postmaster_start_time > first.postmaster_start_time);
 }
 
-/// The received position decides which standby leads next, the replayed one what readers see;
-/// commits wait for the one or the other.
+/// The receive LSN decides which standby becomes the next leader, and the replay LSN decides what
+/// readers see. Commits wait for one or the other.
 #[tokio::test]
 async fn what_a_standby_has_received_and_replayed_are_two_positions() {
     let Some(mut place) = Place::new() else { return };
@@ -303,7 +306,7 @@ async fn what_a_standby_has_received_and_replayed_are_two_positions() {
     let recovery = sql(&replica, recovery).await.and_then(|pid| pid.parse().ok());
     assert_eq!(Some(late.recovery_pid), recovery, "the next one may begin with more WAL");
 
-    // What was sent may never come to its disk.
+    // WAL that was sent may never reach the standby's disk.
     let receiver = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'";
     let receiver = sql(&replica, receiver).await.expect("it streams").parse().expect("a pid");
     kill(receiver, Unix::STOP);
@@ -318,7 +321,7 @@ async fn what_a_standby_has_received_and_replayed_are_two_positions() {
     assert!(seen.replication[0].flush_lsn < end, "{seen:?}");
 }
 
-/// A file system that is unmounted when this is dropped.
+/// A mounted file system that is unmounted on drop.
 pub struct Mount(PathBuf);
 
 impl Mount {
@@ -353,7 +356,7 @@ async fn on_a_mount_point_the_content_moves() {
     assert!(aside.starts_with(&server.data_dir) && aside.join("global/pg_control").exists());
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Empty);
     server.initdb(&[no_sync()], "boss", None).await.expect("initdb");
-    // A move that was interrupted is finished by whoever comes next, never removed.
+    // The next operation completes an interrupted move instead of deleting the data.
     let target = server.data_dir.join(".surus-aside/pgsql_tmp.data.second");
     std::fs::create_dir(&target).expect("mkdir");
     own(&server, &target);
@@ -369,7 +372,8 @@ async fn on_a_mount_point_the_content_moves() {
     assert_eq!(old.control().await.expect("control").system_identifier, first);
 }
 
-/// pg_rewind removes whatever the source does not have; it was the only copy of lost transactions.
+/// pg_rewind removes every file that the source does not have, but the moved-aside directory may be
+/// the only copy of lost transactions.
 #[tokio::test]
 async fn what_was_set_aside_inside_is_neither_removed_nor_copied() {
     let Some(mut place) = Place::new() else { return };
@@ -399,7 +403,7 @@ async fn what_was_set_aside_inside_is_neither_removed_nor_copied() {
     assert_eq!((server.kept_aside("diverged"), server.unfinished()), (1, Ok(None)));
 }
 
-/// With `waldir` the next copy found the directory full, and every one after it.
+/// Otherwise, with `waldir`, every later base backup would find the WAL directory non-empty.
 #[tokio::test]
 async fn an_interrupted_copy_leaves_its_wal_directory_free() {
     let Some(mut place) = Place::new() else { return };

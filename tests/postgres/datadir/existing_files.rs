@@ -1,5 +1,6 @@
-//! What a server finds in its place: files of a distribution, settings of ALTER SYSTEM, the environment,
-//! applications that take every connection, a log without an end.
+//! Tests conditions that a server inherits from its environment: distribution files, ALTER SYSTEM
+//! settings, environment variables, applications that use every connection, and an ever-growing log
+//! file.
 use std::io::Write;
 
 use surus::host::postgres::client::session::Session;
@@ -10,8 +11,9 @@ use surus::pure::operation::StopMode;
 use crate::harness::*;
 use crate::provision::rewind::replace_pg_rewind;
 
-/// Debian's postgresql.conf names the cluster that its package made. With it as the base of ours,
-/// that cluster was started and guarded in place of the configured one.
+/// Debian's postgresql.conf sets `data_directory` to the cluster that the package created. With
+/// that file as the base configuration, Surus must not start and guard that cluster instead of the
+/// configured one.
 #[tokio::test]
 async fn the_data_is_the_configured_one_whatever_files_name() {
     let Some(mut place) = Place::new() else { return };
@@ -33,7 +35,8 @@ async fn the_data_is_the_configured_one_whatever_files_name() {
     server.reload().await.expect("reload");
     let pending = "SELECT count(*) FROM pg_settings WHERE pending_restart";
     assert_eq!(session.value(pending).await.expect("an answer").as_deref(), Some("0"));
-    // Others read the file without our arguments: pg_rewind, an operator's `postgres --single`.
+    // Other programs read the file without Surus's arguments, for example pg_rewind or an
+    // operator's `postgres --single`.
     let conf = server.config_dir().join("postgresql.conf");
     let asked = std::process::Command::new(server.bin_dir.join("postgres"))
         .args(["-C", "data_directory", "-D"])
@@ -41,16 +44,17 @@ async fn the_data_is_the_configured_one_whatever_files_name() {
         .arg(format!("--config_file={}", conf.display()))
         .output();
     let told = String::from_utf8_lossy(&asked.expect("it runs").stdout).trim().to_owned();
-    // PostgreSQL does not run as root, not even for this.
+    // The output is empty under root, because PostgreSQL refuses to run as root even for `-C`.
     assert!(told.is_empty() || Some(told.as_str()) == server.data_dir.to_str(), "{told}");
 }
 
-/// Under a service manager LANG is what the machine has: a cluster without it sorts by bytes and takes
-/// any bytes for text, for ever.
+/// Under a service manager, LANG holds the machine's locale. A cluster created without it
+/// permanently sorts by byte value and accepts any bytes as text.
 #[tokio::test]
 async fn a_new_cluster_has_the_locale_of_the_environment() {
     let Some(mut place) = Place::new() else { return };
-    // SAFETY: nextest gives each test a process of its own, and this one has no other thread yet.
+    // SAFETY: nextest runs each test in a separate process, and this process has no other thread
+    // yet.
     unsafe {
         std::env::remove_var("LC_ALL");
         std::env::set_var("LANG", "C.UTF-8");
@@ -63,7 +67,7 @@ async fn a_new_cluster_has_the_locale_of_the_environment() {
     assert_eq!(found.as_deref(), Some("C.UTF-8 UTF8"));
 }
 
-/// Commits went on without a standby in synchronous mode, and nothing said so.
+/// Otherwise commits would silently proceed without a standby in synchronous mode.
 #[tokio::test]
 async fn alter_system_does_not_win_over_the_synchronous_set() {
     let Some(mut place) = Place::new() else { return };
@@ -81,8 +85,9 @@ async fn alter_system_does_not_win_over_the_synchronous_set() {
         .expect("the operator's others stay");
 }
 
-/// Applications that log in as the superuser leave no connection for us: a promotion that was done
-/// counted as failed after two minutes, and the new leader was taken down.
+/// Applications that log in as the superuser can leave no connection for Surus. A completed
+/// promotion would then be treated as failed after two minutes, and the new leader would be shut
+/// down.
 #[tokio::test]
 async fn a_promotion_is_seen_without_a_free_connection() {
     let Some(mut place) = Place::new() else { return };
@@ -112,7 +117,8 @@ async fn a_promotion_is_seen_without_a_free_connection() {
     taken[0].run("CREATE TABLE public.t (i int)").await.expect("it accepts writes");
 }
 
-/// Without a logging collector PostgreSQL writes here for years, on the disk of the Raft log.
+/// Without a logging collector, PostgreSQL appends to this file for years, on the disk that holds
+/// the Raft log.
 #[tokio::test]
 async fn a_long_log_of_a_running_server_is_put_away() {
     let Some(mut place) = Place::new() else { return };
@@ -131,7 +137,8 @@ async fn a_long_log_of_a_running_server_is_put_away() {
     assert!(text.len() < 10_000 && text.contains("after it"), "{} bytes", text.len());
 }
 
-/// The old primary would have come back after hours: pg_rewind asks the archive for WAL that is gone here.
+/// pg_rewind requests WAL that is missing locally from the archive, so a hung archive could delay
+/// the former primary's return for hours.
 #[tokio::test]
 async fn a_rewind_does_not_wait_for_a_hanging_archive() {
     let Some(mut place) = Place::new() else { return };

@@ -1,4 +1,4 @@
-//! A disk that is too full for a copy or a rewind.
+//! Tests disks with too little free space for a base backup or a rewind.
 use std::fs;
 use std::path::Path;
 
@@ -22,7 +22,8 @@ fn fill(dir: &Path, mb: u64) {
     fs::write(dir.join("file"), vec![1; (mb * MB) as usize]).expect("written");
 }
 
-/// It says what may go, and goes on when that is gone; what is replaced counts as room.
+/// The error lists what can be removed, and the check passes after the removal. Data that will be
+/// replaced is counted as free space.
 #[tokio::test]
 async fn a_repair_waits_for_room() {
     let Some(mut place) = Place::new() else { return };
@@ -47,7 +48,7 @@ async fn a_repair_waits_for_room() {
     server.has_room(None, false).await.expect("there is room again");
 }
 
-/// The archive was away for days: what waits for it does not fit on the disk a second time.
+/// The archive has been unavailable for days, and the pending WAL does not fit on the disk twice.
 #[tokio::test]
 async fn waiting_wal_is_copied_where_there_is_room_and_else_moved_or_left() {
     let Some(mut place) = Place::new() else { return };
@@ -81,8 +82,8 @@ async fn a_source_says_how_large_it_is() {
     assert!((16 * MB..1024 * MB).contains(&wal), "{wal}");
 }
 
-/// Data that is moved aside keeps its room; data that is removed for the copy does not. 64 MB have
-/// to stay free.
+/// Data that is moved aside still occupies space, while data that is removed for the base backup
+/// does not. 64 MB must remain free.
 #[actix::test]
 async fn a_node_looks_for_room_before_it_repairs_its_data() {
     let Some(mut place) = Place::new() else { return };
@@ -105,7 +106,8 @@ async fn a_node_looks_for_room_before_it_repairs_its_data() {
     site.0.seen.borrow_mut().node_state = Some(State::Rejoining);
     assert!(!rewind().await);
 
-    // Moved aside without room for the next copy, they would be missed until a person has made some.
+    // If the data were moved aside without space for the next base backup, the node would have no
+    // data until an operator frees some.
     *site.0.server.borrow_mut() = Some(server.clone());
     let aside = Operation::MoveDataDirectoryAside { suffix: "diverged".into() };
     let refused = site.execute(aside).await.expect_err("a copy does not fit beside them");

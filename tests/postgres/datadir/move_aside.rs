@@ -1,4 +1,5 @@
-//! A cluster that is moved aside stays whole, whichever call of the move fails or is the last.
+//! Tests that a database cluster stays complete when it is moved aside, whichever system call of
+//! the move fails or is followed by a crash.
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ const FINISHED: &str = "SURUS_FINISHED";
 const BEGUN: &str = "SURUS_BEGUN";
 const HOW: &str = "SURUS_MOVED_HOW";
 
-/// Not a test by itself: the process that moves, and ends on the way.
+/// Not a test: the helper process that moves the data directory and exits partway through.
 #[tokio::test]
 async fn mover() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
@@ -23,7 +24,8 @@ async fn mover() {
     at(&place.server("one"), &home).move_aside("failed").await.ok();
 }
 
-/// Not a test by itself: the process that moves again and again, and goes on after each call that is refused to it.
+/// Not a test: the helper process that repeats the move and continues after each failed system
+/// call.
 #[tokio::test]
 async fn survivor() {
     let Ok(told) = std::env::var(HOW) else { return };
@@ -33,7 +35,7 @@ async fn survivor() {
     refuse_each(&FailingDisk::present(), &at(&place.server("one"), &home), how).await;
 }
 
-/// This test binary, for one of the tests that are none by themselves.
+/// Returns a command that runs one of the helper processes from this test binary.
 fn again(test: &str, home: &Path, disk: &FailingDisk) -> Command {
     let mut process = Command::new(std::env::current_exe().expect("a test has a file"));
     let test = format!("aside::{test}");
@@ -46,7 +48,7 @@ fn at(server: &Server, home: &Path) -> Server {
     Server { data_dir: home.join("data"), state_dir: home.to_owned(), ..server.clone() }
 }
 
-/// Not a test by itself: the process that removes a mark.
+/// Not a test: the helper process that removes the marker file.
 #[test]
 fn finisher() {
     let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
@@ -54,7 +56,8 @@ fn finisher() {
     at(&place.server("one"), &home).mark_finished().expect("removed");
 }
 
-/// A power cut brought the mark back, and good data counted as half a copy.
+/// Otherwise a power failure could bring the marker file back, and valid data would be treated as
+/// an incomplete copy.
 #[test]
 fn the_end_of_a_work_is_on_the_disk() {
     let Some(mut place) = Place::new() else { return };
@@ -73,7 +76,7 @@ fn the_end_of_a_work_is_on_the_disk() {
     assert_eq!(disk.seen(), 3, "two places of a mark, and a flush behind the one that was there");
 }
 
-/// Not a test by itself: the process that sets a mark.
+/// Not a test: the helper process that creates the marker file.
 #[test]
 fn beginner() {
     let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
@@ -81,7 +84,8 @@ fn beginner() {
     at(&place.server("one"), &home).mark_unfinished("rewind").expect("marked");
 }
 
-/// A power cut took the mark away, and data that were rewound half way counted as good.
+/// Otherwise a power failure could lose the marker file, and partly rewound data would be treated
+/// as valid.
 #[test]
 fn the_begin_of_a_work_is_on_the_disk() {
     let Some(mut place) = Place::new() else { return };
@@ -96,12 +100,12 @@ fn the_begin_of_a_work_is_on_the_disk() {
         .status();
     assert!(beginner.expect("it ends").success());
     assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
-    // An older draft is removed; the new one is made, written, closed to others and flushed; it gets its name, and that
-    // is flushed.
+    // The seven calls: remove a stale temporary file; create, write, chmod and fsync the new one;
+    // rename it; fsync the rename.
     assert_eq!(disk.seen(), 7);
 }
 
-/// The files of a cluster, those behind its links among them.
+/// Returns the files of a database cluster, including those behind its symlinks.
 fn listing(dir: &Path) -> BTreeSet<PathBuf> {
     fn add(dir: &Path, below: &Path, found: &mut BTreeSet<PathBuf>) {
         for entry in fs::read_dir(dir).expect("it can be read").flatten() {
@@ -117,7 +121,8 @@ fn listing(dir: &Path) -> BTreeSet<PathBuf> {
     found
 }
 
-/// A cluster with WAL and a tablespace outside, of files as small as can be.
+/// Creates a database cluster with an external WAL directory and tablespace, using files that are
+/// as small as possible.
 async fn make_cluster(server: &Server) {
     let waldir = format!("--waldir={}", server.state_dir.join("wal").display());
     server.initdb(&[waldir, no_sync()], "boss", None).await.expect("initdb");
@@ -157,13 +162,13 @@ async fn a_move_aside_that_is_interrupted_is_finished() {
             refuse_each(&disk, &server, how).await;
             continue;
         }
-        // The start of a process takes longer than the move.
+        // Use one process for all attempts, because starting a process takes longer than the move.
         let ended = again("survivor", &home, &disk).env(HOW, format!("{how:?}")).status();
         assert!(ended.expect("it starts").success(), "{how:?}: the reason stands above");
     }
 }
 
-/// The cluster that is moved is a copy of what lies here.
+/// Returns the path of the template from which the cluster is copied before each move.
 fn kept(home: &Path) -> PathBuf {
     home.with_file_name("kept")
 }
@@ -174,7 +179,7 @@ fn copy(home: &Path) {
     assert!(copied.expect("cp").success());
 }
 
-/// Refuses one call of the move after the other.
+/// Makes each system call of the move fail in turn.
 async fn refuse_each(disk: &FailingDisk, server: &Server, how: How) {
     copy(&server.state_dir);
     let whole = listing(&server.data_dir);

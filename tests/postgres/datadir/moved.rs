@@ -1,4 +1,5 @@
-//! What runs is stopped wherever its directory is by now; "cannot look" is never "nobody is there".
+//! Tests that a running server is stopped even if its directory has moved, and that a failed
+//! process scan is never treated as an absence of processes.
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,7 +16,7 @@ use super::contents::Mount;
 use crate::disk::{run, text};
 use crate::harness::{LONG, Place, files, kill, no_sync, own};
 
-/// The postmaster and its children, while they run.
+/// Returns the PIDs of the running postmaster and its children.
 fn all(server: &Server) -> Vec<i32> {
     let found = server.presence().expect("a look");
     let all: Vec<i32> = found.postmaster.into_iter().chain(found.others).collect();
@@ -34,7 +35,8 @@ fn aside(server: &Server) -> PathBuf {
     to
 }
 
-/// Nothing of it may be taken for stopped, until it is.
+/// Asserts that the server is treated as running until it has been stopped, and that stopping it
+/// succeeds.
 async fn is_seen_and_stopped(server: &Server, running: &[i32]) {
     assert_eq!(server.presence().expect("a look").postmaster, Some(running[0]));
     assert_eq!(server.cannot_write().await, Ok(false), "nothing is given away");
@@ -56,7 +58,7 @@ async fn a_server_whose_directory_was_moved_is_stopped() {
     is_seen_and_stopped(&server, &running).await;
 }
 
-/// Somebody puts an empty directory, and even a standby's, where the primary's was.
+/// The primary's directory is replaced by another one, which even looks like a standby's.
 #[tokio::test]
 async fn another_directory_in_its_place_hides_nobody() {
     let Some(mut place) = Place::new() else { return };
@@ -71,7 +73,7 @@ async fn another_directory_in_its_place_hides_nobody() {
     is_seen_and_stopped(&server, &running).await;
 }
 
-/// Children whose postmaster is gone are still found in the directory that it worked in.
+/// The children of a dead postmaster are still found by its working directory.
 #[tokio::test]
 async fn orphans_in_a_moved_directory_are_ended() {
     let Some(mut place) = Place::new() else { return };
@@ -88,7 +90,7 @@ async fn orphans_in_a_moved_directory_are_ended() {
     assert_eq!(alive(&running), Vec::<i32>::new());
 }
 
-/// The next life of the daemon knows from its note whom to hold.
+/// The restarted daemon finds the postmaster through its state file.
 #[tokio::test]
 async fn the_next_life_finds_a_server_whose_directory_was_moved() {
     let Some(mut place) = Place::new() else { return };
@@ -120,7 +122,7 @@ async fn a_server_whose_file_system_was_detached_is_stopped() {
     is_seen_and_stopped(&server, &running).await;
 }
 
-/// Descriptors until none but `left` can be had.
+/// Opens files until only `left` file descriptors remain available, and returns them.
 fn exhaust(left: usize) -> Vec<File> {
     let limit = getrlimit(Resource::Nofile);
     let low = Rlimit { current: Some(256), maximum: limit.maximum };
@@ -133,7 +135,8 @@ fn exhaust(left: usize) -> Vec<File> {
     taken
 }
 
-/// The look fails, or one process in it: neither says that nobody runs.
+/// Either the whole scan or the check of one process fails. Neither failure means that no server is
+/// running.
 #[tokio::test]
 async fn without_descriptors_nothing_counts_as_stopped() {
     let Some(mut place) = Place::new() else { return };
@@ -173,8 +176,8 @@ async fn without_descriptors_nothing_counts_as_stopped() {
     assert_eq!(alive(&running), Vec::<i32>::new());
 }
 
-/// As PostgreSQL's own: a lock whose pid went to another program neither blocks a start nor is
-/// that program ended.
+/// As in PostgreSQL, a lock file whose PID was reused by another process does not block a start.
+/// That process is not killed.
 #[tokio::test]
 async fn a_lock_whose_pid_was_reused_blocks_nothing() {
     let Some(mut place) = Place::new() else { return };
@@ -197,7 +200,8 @@ async fn a_lock_whose_pid_was_reused_blocks_nothing() {
     server.stop(StopMode::Fast, None).await.expect("stop");
 }
 
-/// Recovery may end at any moment after the order, also when the daemon that gave it is gone.
+/// Recovery may finish at any time after the promotion request, even if the daemon that sent it has
+/// exited.
 #[tokio::test]
 async fn standby_that_was_ordered_to_lead_may_write() {
     let Some(mut place) = Place::new() else { return };

@@ -1,4 +1,5 @@
-//! What an operator's program has restored, and WAL that the archive did not take, after a power cut.
+//! Tests that data restored by an operator's command, and WAL that could not be archived, survive a
+//! power failure.
 use std::fs;
 
 use surus::host::postgres::datadir::bootstrap_marker::Phase;
@@ -9,7 +10,7 @@ use crate::disk::{disk_with_power, large_disk_with_power};
 use crate::harness::*;
 use crate::provision::rewind::replace_pg_rewind;
 
-/// The program flushes nothing, and a restore that counts as done is not made again.
+/// The command does not fsync, and a restore that is marked as finished is not repeated.
 #[tokio::test]
 async fn a_finished_restore_outlives_a_power_cut() {
     let Some(mut place) = Place::new() else { return };
@@ -29,7 +30,7 @@ async fn a_finished_restore_outlives_a_power_cut() {
     assert_eq!(version.expect("it is there"), "15\n");
 }
 
-/// Its WAL may have a disk of its own, which no flush of the data directory reaches.
+/// The WAL may be on a separate disk, which syncing the data directory does not cover.
 #[tokio::test]
 async fn wal_of_a_finished_restore_outlives_a_power_cut() {
     let Some(mut place) = Place::new() else { return };
@@ -46,7 +47,7 @@ async fn wal_of_a_finished_restore_outlives_a_power_cut() {
     assert_eq!(fs::read_to_string(wal.join("1")).expect("it is there"), "1\n");
 }
 
-/// pg_rewind flushes nothing, and the mark of a rewind that is under way is gone for good.
+/// pg_rewind does not fsync, while the marker of a rewind in progress is removed durably.
 #[tokio::test]
 async fn rewound_data_outlive_a_power_cut() {
     let Some(mut place) = Place::new() else { return };
@@ -67,7 +68,7 @@ async fn rewound_data_outlive_a_power_cut() {
     assert_eq!(copied.expect("it is there"), "new\n");
 }
 
-/// PostgreSQL removes its own file as soon as that is noted as archived.
+/// PostgreSQL removes the original segment as soon as it is marked as archived.
 #[tokio::test]
 async fn wal_that_is_kept_outlives_a_power_cut() {
     let Some(mut place) = Place::new() else { return };

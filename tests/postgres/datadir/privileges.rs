@@ -1,5 +1,5 @@
-//! What PostgreSQL's account must not get out of a daemon that runs as root: it plants links where
-//! it may write, and root's own files are byte for byte and owner for owner what they were.
+//! Tests that PostgreSQL's OS user cannot gain privileges through a daemon that runs as root. The
+//! user creates symlinks wherever it can write, and root's files must keep their content and owner.
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::harness::*;
 
 const CANARY: &str = "root's own words\n";
 
-/// A file and an empty directory of root's.
+/// A file and an empty directory, both owned by root.
 struct Canary {
     file: PathBuf,
     dir: PathBuf,
@@ -37,7 +37,7 @@ impl Canary {
     }
 }
 
-/// As PostgreSQL's account would leave it.
+/// Creates a symlink owned by PostgreSQL's OS user.
 fn plant(server: &Server, target: &Path, link: &Path) {
     let _ = std::fs::remove_file(link);
     symlink(target, link).expect("symlink");
@@ -49,7 +49,7 @@ fn root_place() -> Option<Place> {
     rustix::process::geteuid().is_root().then_some(place)
 }
 
-/// No file of the cluster's may hold root's words.
+/// Asserts that no file in `dir` contains the content of root's canary file.
 fn tells_nothing(dir: &Path) {
     for entry in std::fs::read_dir(dir).expect("there").flatten() {
         let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
@@ -107,7 +107,8 @@ async fn links_of_the_account_lead_root_nowhere() {
 }
 
 /// Spec: SEC-4.
-/// Nor to a directory of root's in place of the data directory.
+/// Root also does not follow a symlink that replaces the data directory and points to a root-owned
+/// directory.
 #[tokio::test]
 async fn a_directory_of_roots_is_not_taken() {
     let Some(mut place) = root_place() else { return };
@@ -122,7 +123,8 @@ async fn a_directory_of_roots_is_not_taken() {
     canary.is_as_it_was();
 }
 
-/// What root prepared for PostgreSQL is given to it, and nothing else of root's is.
+/// An empty directory that root prepared for PostgreSQL is given to PostgreSQL's OS user. No other
+/// root-owned directory is.
 #[tokio::test]
 async fn an_empty_directory_that_root_made_is_given() {
     let Some(mut place) = root_place() else { return };
@@ -138,7 +140,8 @@ async fn an_empty_directory_that_root_made_is_given() {
     assert!(why.says("not empty"), "{why}");
 }
 
-/// OPS of `initdb --allow-group-access`: the group may read what the server lets it read.
+/// With `initdb --allow-group-access`, the group can read the files that Surus writes, just as it
+/// can read the server's files.
 #[tokio::test]
 async fn files_of_a_group_readable_cluster_are_group_readable() {
     let Some(mut place) = Place::new() else { return };
@@ -155,7 +158,7 @@ async fn files_of_a_group_readable_cluster_are_group_readable() {
 }
 
 /// Spec: SEC-1.
-/// A program in a directory of the account's is run by the account.
+/// A binary in a directory of PostgreSQL's OS user is run as that user.
 #[test]
 fn roots_rights_run_no_program_of_the_accounts() {
     let Some(mut place) = root_place() else { return };

@@ -1,5 +1,5 @@
-//! Copies of a real server: what a method is called with, what its result must be, what it may
-//! touch, and that nothing of it outlives its purpose.
+//! Tests replica creation from a real server: the arguments that a method receives, the checks on
+//! its result, the files that it may touch, and the cleanup after it.
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use surus::pure::operation::StopMode;
 use crate::datadir::contents::Mount;
 use crate::harness::*;
 
-/// A script that anybody may run.
+/// Writes a script that any OS user may execute, and returns its path.
 pub fn script(place: &Place, name: &str, body: &str) -> String {
     let path = place.dir.path().join(name);
     std::fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("write");
@@ -49,7 +49,7 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
         ),
     );
     let from = remote(&primary, "replicator");
-    // A method without a section: its name is the command line.
+    // A method without a configuration section uses its name as the command line.
     let mut restore = ReplicaMethod {
         name: command.clone(),
         extra: vec![("empty".into(), "1".into())],
@@ -78,20 +78,22 @@ async fn a_replica_method_is_called_and_its_copy_judged() {
     let primarys = primary.control().await.expect("control").system_identifier;
     replica.verify_copy(Some(&primarys)).await.expect("a cluster, and the right one");
     assert!(replica.verify_copy(Some("7")).await.expect_err("another's").says("this one is 7"));
-    // Until a server was seen to run on it, it counts as unfinished.
+    // The copy is treated as incomplete until a server has been observed running on it.
     assert_eq!(replica.unfinished(), Ok(Some(COPIED.into())));
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Incomplete);
     assert!(run(&restore).await.expect_err("full").says("not empty"));
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
     assert!(matches!(replica.inspect().await.expect("look").data, DataDirectory::Present { .. }));
-    // From then on it is whole whatever happens, and only its build may still remove it.
+    // After that the copy is complete whatever happens, and only the build that created it may
+    // still remove it.
     replica.mark_started().expect("marked");
     replica.stop(StopMode::Immediate, Some(LONG)).await.expect("stop");
     assert_eq!(replica.unfinished(), Ok(Some(STARTED.into())));
     assert!(matches!(replica.inspect().await.expect("look").data, DataDirectory::Present { .. }));
 }
 
-/// Whoever is counted on by name is counted on with the copy that it had; what is copied from it is another.
+/// When the cluster relies on a named member, it relies on the specific data that the member had. A
+/// copy of that data has a different identity.
 #[tokio::test]
 async fn every_copy_has_a_number_of_its_own() {
     let Some(mut place) = Place::new() else { return };
@@ -110,7 +112,8 @@ async fn every_copy_has_a_number_of_its_own() {
     assert_eq!((replica.copy_id().await, primary.copy_id().await), (Ok(second), Ok(first)));
 }
 
-/// Only what this state directory saw given is a number of ours; an earlier life's is replaced.
+/// A copy ID is valid only if this state directory recorded it. An ID from an earlier incarnation
+/// is replaced.
 #[tokio::test]
 async fn a_number_that_an_earlier_state_directory_gave_is_not_ours() {
     let Some(mut place) = Place::new() else { return };
@@ -124,7 +127,8 @@ async fn a_number_that_an_earlier_state_directory_gave_is_not_ours() {
     assert!(second != first && server.knows_copy(second).await == Ok(true));
 }
 
-/// What the method's command line names is not there yet; what it made gets the mode that PostgreSQL demands.
+/// The directory named on the method's command line does not exist yet. After the method creates
+/// it, it gets the mode that PostgreSQL requires.
 /// Spec: M-13.
 #[tokio::test]
 async fn a_method_makes_its_data_directory_itself() {
@@ -171,7 +175,7 @@ async fn a_copy_of_a_running_server_without_its_label_is_refused() {
     std::fs::remove_file(replica.data_dir.join("postmaster.pid")).expect("copied too");
     let error = replica.verify_copy(None).await.expect_err("it would be corrupt");
     assert!(error.says("no backup_label") && error.says("in production"), "{error}");
-    // The same of a stopped server is as good as a backup.
+    // The same copy of a stopped server is as good as a base backup.
     replica.clear_data_directory().await.expect("our own copy");
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
@@ -207,7 +211,8 @@ async fn a_method_that_is_called_off_takes_its_children_along() {
     let Some(mut place) = Place::new() else { return };
     let server = place.server("one");
     let dir = server.data_dir.display();
-    // The child would go on writing into the directory; its parent leaves it alone with it.
+    // The parent exits on SIGTERM without stopping the child, which would keep writing to the
+    // directory.
     let body = format!(
         "mkdir {dir}\n(while :; do date >> {dir}/orphan; sleep 0.05; done) &\ntrap 'exit 0' TERM\nsleep 60 & wait"
     );
@@ -257,7 +262,7 @@ async fn options_are_judged_before_anything_is_touched() {
     let error = check(&waldir).await.expect_err("somebody's");
     assert!(error.says("thesis.txt") && error.says("empty it"), "{error}");
     std::fs::remove_file(wal.join("thesis.txt")).expect("removed");
-    // What we left there ourselves is ours to replace.
+    // WAL that Surus itself left in the directory may be replaced.
     let from = remote(&primary, "replicator");
     let options = [waldir.clone(), "--compress=9".into(), "--format=tar".into()];
     replica.basebackup(&from, &options, &mut |_| {}).await.expect("copied, without the forbidden");
@@ -271,7 +276,7 @@ async fn options_are_judged_before_anything_is_touched() {
     }
     replica.basebackup(&from, &options, &mut |_| {}).await.expect("copied again");
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
-    // A pg_wal that was linked by hand comes without such an option.
+    // A pg_wal symlink, such as one created manually, is preserved even without this option.
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replica.clear_data_directory().await.expect("cleared");
     replica.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied once more");
@@ -279,7 +284,8 @@ async fn options_are_judged_before_anything_is_touched() {
     assert_eq!(real(replica.data_dir.join("pg_wal")), real(wal));
 }
 
-/// The place of a new tablespace `s` of the primary, and one for it at the replica.
+/// Creates the tablespace `s` on the primary. Returns its directory and a corresponding directory
+/// for the replica.
 async fn tablespace(primary: &Server, replica: &Server) -> (PathBuf, PathBuf) {
     let (there, here) = (primary.state_dir.join("space"), replica.state_dir.join("space"));
     for (server, dir) in [(primary, &there), (replica, &here)] {
@@ -300,7 +306,7 @@ async fn tablespaces_are_mapped_and_only_ours_removed() {
     assert_eq!(tablespaces_of(&primary.connection).await, std::slice::from_ref(&there));
     sql(&primary, "CREATE TABLE t TABLESPACE s AS SELECT 42 AS x").await;
     let from = remote(&primary, "replicator");
-    // On one machine, without a mapping, the source's own directory is in the way.
+    // On a single machine without a mapping, the target is the source's own tablespace directory.
     let error = replica.basebackup(&from, &[], &mut |_| {}).await.expect_err("in the way");
     assert!(error.says("not empty"), "{error}");
     assert!(std::fs::read_dir(&there).expect("there").count() > 0);
@@ -319,8 +325,8 @@ async fn tablespaces_are_mapped_and_only_ours_removed() {
     assert_eq!(sql(&primary, "SELECT x::text FROM t").await.as_deref(), Some("42"));
 }
 
-/// pg_basebackup fills tablespaces before it links them: what it leaves there when it ends too soon would be in the
-/// way of the next copy.
+/// pg_basebackup fills tablespace directories before it creates their symlinks. The files that it
+/// leaves there when interrupted would block the next base backup.
 #[tokio::test]
 async fn a_copy_that_broke_off_leaves_no_tablespace_in_the_way() {
     let Some(mut place) = Place::new() else { return };
@@ -349,8 +355,8 @@ async fn a_copy_that_broke_off_leaves_no_tablespace_in_the_way() {
     replica.basebackup(&from, &[mapping], &mut |_| {}).await.expect("copied");
 }
 
-/// pg_basebackup that loses its source empties the data directory itself, but no tablespace: nobody saw anything to
-/// clear, and each further copy found them in use.
+/// When pg_basebackup loses its source, it empties the data directory but not the tablespaces. With
+/// seemingly nothing to clear, every later base backup would find them in use.
 #[tokio::test]
 async fn a_copy_that_lost_its_source_leaves_no_tablespace_in_the_way() {
     let Some(mut place) = Place::new() else { return };
@@ -456,7 +462,7 @@ async fn a_source_that_dies_or_refuses_is_said() {
     assert_eq!(replica.presence(), Ok(Default::default()));
 }
 
-/// It would write into what the next method restores.
+/// The child would write into the data that the next method restores.
 #[tokio::test]
 async fn a_child_that_left_its_bootstrap_method_is_ended() {
     let Some(mut place) = Place::new() else { return };

@@ -1,5 +1,6 @@
-//! pg_rewind after a crash: a recovery comes first, which needs the configuration and no signal file. And what it
-//! must not leave behind as good data.
+//! Tests pg_rewind after a crash. Crash recovery runs first, which requires the configuration files
+//! and the absence of a signal file. Also tests that a failed rewind does not leave data that
+//! appears valid.
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ fn streams(facts: &SqlFacts) -> bool {
     facts.replication_state.as_deref() == Some("streaming")
 }
 
-/// Promotes the replica, and lets the old primary write on.
+/// Promotes the replica and writes to both servers, so that they diverge.
 async fn part(old: &Server, new: &Server) {
     facts_when(new, streams).await;
     new.promote(LONG).await.expect("promoted");
@@ -29,7 +30,7 @@ async fn part(old: &Server, new: &Server) {
     sql(new, "CREATE TABLE kept AS SELECT 1 AS x").await;
 }
 
-/// A primary that writes on beside its promoted replica, and that replica.
+/// Returns a primary and its promoted replica, which have diverged.
 async fn parted_servers(place: &mut Place) -> (Server, Server) {
     let one = place.primary("one").await;
     let two = place.replica("two", &one).await;
@@ -46,7 +47,8 @@ async fn rewound(server: &Server, leader: &Server) {
     assert_eq!(sql(server, found).await.as_deref(), Some("t"));
 }
 
-/// Where a distribution keeps the files outside of the data directory, every failover cost a new copy.
+/// Some distributions keep the configuration files outside the data directory. Every failover would
+/// otherwise require a new base backup there.
 #[tokio::test]
 async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
     let Some(mut place) = Place::new() else { return };
@@ -67,7 +69,8 @@ async fn a_crashed_primary_with_its_files_elsewhere_is_rewound() {
     rewound(&one, &two).await;
 }
 
-/// The recovery ends with a checkpoint, and that one removed what pg_rewind reads next.
+/// Crash recovery finishes with a checkpoint, which must not remove the WAL that pg_rewind reads
+/// next.
 #[tokio::test]
 async fn a_crashed_primary_that_keeps_no_old_wal_is_rewound() {
     let Some(mut place) = Place::new() else { return };
@@ -81,7 +84,8 @@ async fn a_crashed_primary_that_keeps_no_old_wal_is_rewound() {
     rewound(&one, &two).await;
 }
 
-/// Clients that check the name refuse another server's. Source: hapostgres/pg_auto_failover#773.
+/// Clients that verify the host name reject another server's certificate. Source:
+/// hapostgres/pg_auto_failover#773.
 #[tokio::test]
 async fn a_rewind_and_a_copy_leave_a_server_its_own_certificate() {
     let Some(mut place) = Place::new() else { return };
@@ -105,8 +109,8 @@ async fn a_rewind_and_a_copy_leave_a_server_its_own_certificate() {
     assert_eq!(certificate(), "one's");
 }
 
-/// pg_rewind refuses a link where the source has a directory, and breaks off half-way at a file that it may not write.
-/// Source: sorintlab/stolon#468, cloudnative-pg/cloudnative-pg#3698.
+/// pg_rewind rejects a symlink where the source has a directory, and aborts midway at a file that
+/// it cannot write. Source: sorintlab/stolon#468, cloudnative-pg/cloudnative-pg#3698.
 #[tokio::test]
 async fn a_server_with_links_and_read_only_files_is_rewound() {
     let Some(mut place) = Place::new() else { return };
@@ -126,7 +130,7 @@ async fn a_server_with_links_and_read_only_files_is_rewound() {
     assert_eq!(logs, one.state_dir.join("logs"));
 }
 
-/// Only the data of a crashed primary show how far it had written.
+/// Only the WAL of a crashed primary shows how far it had written.
 #[tokio::test]
 async fn commits_that_the_next_leader_lacks_are_counted() {
     let Some(mut place) = Place::new() else { return };
@@ -136,14 +140,14 @@ async fn commits_that_the_next_leader_lacks_are_counted() {
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
     let left = parted(1, None, &leader, false).expect("it left timeline 1");
     let (end, commits) = one.wal_from(1, left.at).await.expect("it lies there");
-    // Each row has a record of its own. Autovacuum may commit, too.
+    // Each row has a separate WAL record. Autovacuum may also commit.
     assert!((2..500).contains(&commits) && end > left.at, "{commits} up to {end}");
     assert_eq!(one.wal_from(1, end).await, Ok((end, 0)));
     let none = one.wal_from(9, left.at).await.expect_err("there is no such timeline");
     assert!(none.says("found no WAL"), "{none}");
 }
 
-/// PostgreSQL refuses crash recovery beside a signal file.
+/// PostgreSQL refuses to run crash recovery while a signal file exists.
 #[tokio::test]
 async fn a_crashed_standby_is_rewound() {
     let Some(mut place) = Place::new() else { return };
@@ -157,14 +161,14 @@ async fn a_crashed_standby_is_rewound() {
     three.mark_finished().expect("the copy has long run");
     rewound(&three, &two).await;
 
-    // The recovery gives its WAL an end that nobody else has, though nothing was rewound.
+    // Crash recovery appends WAL that no other server has, even if nothing is rewound.
     three.stop(StopMode::Immediate, None).await.expect("stop");
     let nobody = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
     three.rewind(&nobody, &[], LONG).await.expect_err("nobody answers");
     assert_eq!(three.unfinished(), Ok(Some("rewind".into())), "it can follow no one as it is");
 }
 
-/// Puts a shell script in the place of the server's pg_rewind.
+/// Replaces the server's pg_rewind with a shell script.
 pub fn replace_pg_rewind(server: &mut Server, script: &str) {
     let programs = server.state_dir.join("bin");
     std::fs::create_dir(&programs).expect("mkdir");
@@ -179,7 +183,8 @@ pub fn replace_pg_rewind(server: &mut Server, script: &str) {
     server.bin_dir = programs;
 }
 
-/// Some of its files are the leader's and some its own, and PostgreSQL would start on them.
+/// The directory contains a mix of the leader's files and the original files, and PostgreSQL would
+/// start on it.
 #[tokio::test]
 async fn data_that_was_rewound_half_way_is_not_whole() {
     let Some(mut place) = Place::new() else { return };
@@ -196,7 +201,7 @@ pub fn source(of: &Server, host: &str) -> Source {
     Source { member: "other".into(), host: host.into(), port, slot: None }
 }
 
-/// A node that runs as a primary, and a replica that streams from it.
+/// Returns a node that runs as the primary, and a replica that streams from it.
 async fn streaming_pair(place: &mut Place) -> (Real, Server) {
     let site = created(place.dir.path(), "").await;
     let server = site.0.server().expect("it has one");
@@ -207,7 +212,8 @@ async fn streaming_pair(place: &mut Place) -> (Real, Server) {
     (site, other)
 }
 
-/// A former leader that runs and has written on, and the replica that was promoted in its place.
+/// Returns a former leader that is still running and has diverged, and the replica that was
+/// promoted to replace it.
 pub async fn former_leader(place: &mut Place) -> (Real, Source) {
     let (site, other) = streaming_pair(place).await;
     assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
@@ -216,7 +222,7 @@ pub async fn former_leader(place: &mut Place) -> (Real, Source) {
     (site, source(&other, "127.0.0.1"))
 }
 
-/// A rewind removes these commits from the data: afterwards they cannot be counted.
+/// A rewind removes these commits, so they cannot be counted afterwards.
 #[actix::test]
 async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
     let Some(mut place) = Place::new() else { return };
@@ -234,7 +240,8 @@ async fn what_the_next_leader_lacks_is_noted_before_a_rewind() {
     assert!(found.member == "n1" && found.commits > 0, "{found:?}");
 }
 
-/// The leader was lost before the rewind: this copy may be the only one left that can lead.
+/// The leader was lost before the rewind, so this node may have the only remaining data that can
+/// lead.
 #[actix::test]
 async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
     let Some(mut place) = Place::new() else { return };
@@ -247,8 +254,8 @@ async fn a_copy_stays_whole_where_the_next_leader_is_gone() {
     must(&mut site, standby()).await;
 }
 
-/// Two servers have begun a timeline 2 each, independently. pg_rewind goes by the numbers, and
-/// would take the WAL of the one for that of the other.
+/// Two servers have each started a timeline 2 independently. pg_rewind compares only timeline IDs
+/// and would mistake one server's WAL for the other's.
 #[actix::test]
 async fn two_histories_of_one_number_are_never_mixed() {
     let Some(mut place) = Place::new() else { return };
@@ -262,8 +269,8 @@ async fn two_histories_of_one_number_are_never_mixed() {
     assert!(refused.says("pg_rewind would mix two histories"), "{refused}");
 }
 
-/// A server was started beside the leader without its `standby.signal`, on the same timeline: it
-/// would come back with rows that no other node has.
+/// A server was started without its `standby.signal` and accepted writes concurrently with the
+/// leader on the same timeline. It would rejoin with rows that no other node has.
 #[actix::test]
 async fn what_was_written_beside_the_leader_is_not_followed() {
     let Some(mut place) = Place::new() else { return };

@@ -1,5 +1,5 @@
-//! Operations in the order in which the flows run them: the build of a replica, the return of a former leader,
-//! the restore of a cluster.
+//! Tests operations in the order in which the flows run them: building a replica, rejoining a
+//! former leader, and restoring a cluster.
 use std::time::Duration;
 
 use serde_json::json;
@@ -23,7 +23,7 @@ fn follow(source: &Source) -> Operation {
     Operation::StartPostgres { start_as: StartAs::Standby { source: Some(source.clone()) } }
 }
 
-/// A server with the users of the node that will copy it.
+/// Returns a server that has the roles used by the node that will copy it.
 async fn leader(place: &mut Place) -> Server {
     let mut leader = place.primary("leader").await;
     let role = |name: &str, password: &str, kind| Role {
@@ -90,7 +90,8 @@ async fn a_replica_is_built_pointed_elsewhere_and_stopped() {
     is_refused(&mut site, standby(), "it is not started").await;
 }
 
-/// The next leader may be chosen by its position from then on. Recovery itself ends the stream only when it goes on.
+/// Checks that streaming stops even while replay is paused, because the next leader may then be
+/// chosen by its LSN. Recovery stops the stream by itself only when it continues.
 async fn stops_streaming(site: &mut Real, server: &Server) {
     let session = session(server).await;
     let receivers = "SELECT count(pid) FROM pg_catalog.pg_stat_wal_receiver";
@@ -113,13 +114,13 @@ async fn belongs_to_another_cluster(site: &mut Real) {
     }
 }
 
-/// Promise P3.
+/// Asserts that `operation` is refused for the data of another cluster (promise P3).
 async fn is_refused(site: &mut Real, operation: Operation, why: &str) {
     let refused = site.execute(operation).await.expect_err("it is another cluster's");
     assert!(refused.says(why), "{refused}");
 }
 
-/// The rewind takes the commits that the next leader lacks out of the data.
+/// The rewind removes the commits that the new leader does not have.
 #[actix::test]
 async fn a_former_leader_that_wrote_on_is_rewound_and_follows() {
     let Some(mut place) = Place::new() else { return };
@@ -152,7 +153,7 @@ async fn a_cluster_is_restored_recovered_and_completed() {
         programs.display()
     );
     let (restore, post) = (script(&place, "restore.sh", &body), script(&place, "post.sh", "exit"));
-    // The last of two equal keys counts.
+    // If a key appears twice, the last value wins.
     let more = format!(
         "bootstrap:\n  dcs: {{ttl: 30}}\n  method: pitr\n  post_bootstrap: {post}\n  \
          pitr: {{command: {restore}, recovery_conf: {{restore_command: 'false'}}}}\n"
@@ -168,7 +169,7 @@ async fn a_cluster_is_restored_recovered_and_completed() {
     ] {
         must(&mut site, operation).await;
     }
-    // What was recovered is not recovered once more, on a timeline of its own.
+    // A recovered cluster is not recovered again, which would create another timeline.
     must(&mut site, stop(StopMode::Immediate)).await;
     let end = must(&mut site, Operation::CheckTarget).await;
     assert!(matches!(&end, Report::Recovered(end) if end.timeline == 2), "{end:?}");
