@@ -1,8 +1,8 @@
-//! Whole clusters: real daemons, real PostgreSQL, real signals and networks.
+//! Tests complete clusters with real daemons, PostgreSQL servers, signals and networks.
 //!
-//! Each test has its own nodes on ports of its own, is bounded in time, and ends every process it
-//! caused, also when it fails. Without PostgreSQL's programs the tests say so and pass, unless
-//! SURUS_REQUIRE_POSTGRES is set.
+//! Each test has separate nodes and ports, has a time limit, and terminates every process that it
+//! started, even on failure. If the PostgreSQL binaries are missing, the tests print a notice and
+//! pass, unless SURUS_REQUIRE_POSTGRES is set.
 #![allow(dead_code)] // the harness offers more than each test uses
 mod admin;
 #[path = "../common/authority.rs"]

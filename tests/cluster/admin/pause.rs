@@ -1,4 +1,4 @@
-//! Maintenance mode on real servers: what people do to them in a pause is left as it is.
+//! Tests maintenance mode on real servers. Manual changes made during a pause are left in place.
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::thread::sleep;
@@ -13,9 +13,9 @@ use crate::harness::writers::Writers;
 use crate::harness::{http, process};
 
 const TTL: Duration = Duration::from_secs(TTL_S as u64);
-/// Time in which another member leads in place of a lost leader where the cluster is not paused.
+/// Time within which a lost leader is replaced if the cluster is not paused.
 const REPLACED: Duration = Duration::from_secs(TTL_S as u64 * 3 / 2);
-/// Three HA cycles: what a node does by itself it has done by then.
+/// Three HA loop iterations, after which a node has taken any automatic action.
 const CYCLES: Duration = Duration::from_secs(3);
 
 fn started() -> Option<Cluster> {
@@ -85,7 +85,7 @@ fn a_paused_leader_needs_neither_daemon_nor_majority() {
     assert_eq!(cluster.timeline(leader), timeline);
     cluster.nodes[leader].signal(Signal::STOP);
     wait_until("another to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
-    sleep(Duration::from_secs(1)); // in which both would write
+    sleep(Duration::from_secs(1)); // time for a double write to show
     cluster.nodes[leader].signal(Signal::CONT);
     assert_ne!(cluster.wait_settled(60), leader);
     assert_eq!(writers.stop().overlap_ms(), 0, "two nodes took writes");
@@ -117,8 +117,8 @@ fn a_leader_lost_in_a_pause_is_replaced_only_when_the_operator_says_so() {
     assert_ne!(cluster.wait_settled(60), old);
 }
 
-/// An operator may be wrong about a leader that is said to be down: a primary that runs on is
-/// stopped as soon as its daemon is back.
+/// An operator may wrongly declare the leader down. A primary that is still running is stopped as
+/// soon as its daemon returns.
 /// Spec: PA-40.
 #[test]
 fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
@@ -142,7 +142,7 @@ fn a_leader_that_is_not_down_as_it_was_said_follows_the_next() {
     assert_ne!(cluster.wait_settled(60), old);
 }
 
-/// What was written there by hand stays, and the server is not even restarted.
+/// Rows written to the manually promoted server are kept, and the server is not restarted.
 /// Spec: PA-40.
 #[test]
 fn a_standby_promoted_in_place_of_a_lost_leader_leads_on() {
@@ -206,8 +206,8 @@ fn in_a_pause_what_is_ordered_works() {
     assert_ne!(cluster.wait_writable(30), new);
 }
 
-/// Nothing starts by itself after a power failure in a pause; the primary that somebody starts leads on, and has a
-/// guard before the pause is over.
+/// Nothing starts automatically after a power failure during a pause. A manually started primary
+/// remains the leader and has a guard before the pause is over.
 /// Spec: PA-36, PA-38, PA-47, PA-4.
 #[test]
 fn a_primary_that_is_started_by_hand_leads_on() {
@@ -230,7 +230,7 @@ fn a_primary_that_is_started_by_hand_leads_on() {
     assert_ne!(cluster.wait_settled(60), leader);
 }
 
-/// Returns when it takes writes, however long that takes.
+/// Promotes a standby with SQL and waits until it accepts writes.
 fn promote_by_hand(cluster: &Cluster, k: usize) {
     wait_until("a standby to be promoted", 60, || {
         cluster.nodes[k].sql("SELECT pg_promote(false)");

@@ -1,14 +1,15 @@
-//! Orders of an operator, given again while they cannot be carried out yet.
+//! Operator commands that are retried until they can be carried out.
 //!
-//! On a busy machine the arbiter may change at any time, and a member that has just started is not heard at once. A person
-//! would ask again; a test that asked once would take that for a fault.
+//! On a busy machine the arbiter may change at any time, and a member that has just started is not
+//! reachable immediately. An operator would retry, whereas a test that tried only once would report
+//! a failure.
 use serde_json::{Value, json};
 
 use crate::harness::cluster::{Cluster, wait_until};
 use crate::harness::http;
 
 impl Cluster {
-    /// Changes the dynamic configuration at this node.
+    /// Changes the dynamic configuration through this node.
     #[track_caller]
     pub fn configure(&self, k: usize, change: &Value) {
         let (rest, change) = (self.nodes[k].rest(), change.to_string());
@@ -18,7 +19,8 @@ impl Cluster {
         });
     }
 
-    /// The answer to a switchover that has begun, from this leader to this candidate, if one is named.
+    /// Requests a switchover from leader `from` to the optional candidate `to`, retrying until it
+    /// starts. Returns the response.
     #[track_caller]
     pub fn order_switchover(&self, from: usize, to: Option<usize>) -> (u16, String) {
         let mut order = json!({ "leader": self.nodes[from].name });
@@ -34,7 +36,7 @@ impl Cluster {
         answer.expect("it was given")
     }
 
-    /// Another node leads then, whichever it is.
+    /// Switches over to any other node.
     #[track_caller]
     pub fn switch_over(&self) {
         wait_until("a switchover", 60, || {
@@ -44,7 +46,7 @@ impl Cluster {
     }
 }
 
-/// Whether it is done; what was answered is shown where it is not.
+/// Returns `is_done`, and prints the response if it is false.
 fn told(what: &str, is_done: bool, answer: &impl std::fmt::Debug) -> bool {
     if !is_done {
         eprintln!("{what}: {answer:?}");

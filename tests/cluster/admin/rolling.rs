@@ -1,4 +1,4 @@
-//! What is changed node by node while the cluster takes writes: the program, and the password.
+//! Tests rolling changes of the binary and of the Raft password while the cluster accepts writes.
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,15 +10,15 @@ use surus::pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 
-/// Output of a program's `--version`.
+/// Returns the output of a binary's `--version`.
 fn version(program: &Path) -> String {
     let output = Command::new(program).arg("--version").output().expect("it runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// `SURUS_BEFORE` names the program of the version before, which `scripts/test-clusters` builds;
-/// without it there is nothing to test. The leader is upgraded second, so that each version works
-/// under a leader of the other.
+/// `SURUS_BEFORE` names the binary of the previous version, which `scripts/test-clusters` builds.
+/// Without it the test is skipped. The leader is upgraded second, so that each version runs under a
+/// leader of the other version.
 /// Spec: CON-25.
 #[test]
 fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
@@ -52,7 +52,8 @@ fn a_cluster_is_upgraded_node_by_node_while_it_takes_writes() {
     cluster.wait_same_rows();
 }
 
-/// The recipe of docs/security.md: no daemon is restarted, and no node accepts the old password afterwards.
+/// Follows the procedure in docs/security.md. No daemon is restarted, and no node accepts the old
+/// password afterwards.
 /// Spec: SEC-13.
 #[test]
 fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
@@ -81,7 +82,7 @@ fn the_raft_password_is_changed_node_by_node_while_it_takes_writes() {
     assert!(seen.longest_gap().as_secs() < 2, "{:?}", seen.longest_gap());
 }
 
-/// What a node answers to who proves this password.
+/// Returns a node's response to a peer that authenticates with `password`.
 fn greet(node: &HostPort, password: &str) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -1,16 +1,16 @@
-//! Scripts of the operator's, and the directory that they lie in.
+//! Helpers that create operator scripts and their directory.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// A directory that every account may write to.
+/// Creates a directory that every OS user can write to.
 pub fn scripts() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("chmod");
     dir
 }
 
-/// A script that anybody may run; its path.
+/// Writes a script that any OS user may execute, and returns its path.
 pub fn plain(dir: &Path, name: &str, body: &str) -> String {
     let path = dir.join(name);
     fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("it can be written");
@@ -18,13 +18,14 @@ pub fn plain(dir: &Path, name: &str, body: &str) -> String {
     path.display().to_string()
 }
 
-/// The same, and it adds its arguments as a line to a file beside it.
+/// Like [`plain_script`], but the script also appends its arguments as a line to a log file next to
+/// it.
 pub fn script(dir: &Path, name: &str, end: &str) -> String {
     let log = dir.join(name).display().to_string() + ".log";
     plain(dir, name, &format!("echo \"$@\" >> {log}\n{end}"))
 }
 
-/// What such a script was called with.
+/// Returns the arguments of each invocation of a script created by [`script`].
 pub fn lines(script: &str) -> Vec<String> {
     let text = fs::read_to_string(format!("{script}.log")).unwrap_or_default();
     text.lines().map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Orderly stops, one after the other and all at once; and all nodes killed at once.
+//! Tests clean shutdowns, both sequential and simultaneous, and killing all nodes simultaneously.
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -30,9 +30,10 @@ fn all_nodes_killed_at_once_lose_nothing_replicated() {
     stopped_and_started(&mut cluster, writers);
 }
 
-/// All are told to stop at the same moment, while the writers go on.
+/// Stops all nodes simultaneously while the writers continue, then restarts them.
 fn stopped_and_started(cluster: &mut Cluster, writers: crate::harness::writers::Writers) {
-    // Else a standby that lacks the last commits may lead, when the last leader is late to start.
+    // Otherwise a standby that lacks the last commits could become leader if the previous leader is
+    // slow to start.
     cluster.configure(0, &json!({"maximum_lag_on_failover": 0}));
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
     for node in &mut cluster.nodes {
@@ -75,8 +76,8 @@ fn a_stopped_leader_hands_over_without_loss() {
     eprintln!("no acknowledged write for {:?}", seen.longest_gap());
 }
 
-/// The former leader offered its WAL for a minute before it followed the next one.
-/// Source: patroni/patroni#1905.
+/// The former leader must not spend a minute trying to archive its WAL before it follows the new
+/// leader. Source: patroni/patroni#1905.
 #[test]
 fn an_archive_that_hangs_holds_up_neither_leader_for_long() {
     let parameters = json!({"archive_mode": "on", "archive_command": "true"});
@@ -96,7 +97,7 @@ fn an_archive_that_hangs_holds_up_neither_leader_for_long() {
     wait_within("the former leader to follow", 50, is_over);
 }
 
-/// First a replica, then the leader: the one that is left leads alone.
+/// Stops a replica and then the leader. The remaining node must lead alone.
 fn two_stop_one_after_the_other(
     cluster: &mut Cluster,
     leader: usize,
@@ -113,7 +114,7 @@ fn two_stop_one_after_the_other(
     let later = Duration::from_secs(8);
     wait_until("it to stay writable", 30, || writers.acked_since(alone + later) > 50);
     cluster.assert_holds(last, &writers.acked());
-    // It knows by itself that it is the only voter left.
+    // After a restart, the node knows from its local state that it is the only voter.
     assert_eq!(cluster.nodes[last].stop(60), Some(0));
     cluster.start(last);
     assert_eq!(cluster.wait_writable(20), last);
@@ -123,7 +124,7 @@ fn two_stop_one_after_the_other(
     wait_until("three voters", 30, || voters(cluster, last) == 3);
 }
 
-/// Number of voters, by this node's dump.
+/// Returns the number of voters according to this node's dump.
 pub fn voters(cluster: &Cluster, k: usize) -> usize {
     let dump = cluster.nodes[k].dump().unwrap_or_default();
     dump["raft"]["voters"].as_array().map_or(0, Vec::len)

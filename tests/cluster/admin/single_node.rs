@@ -1,4 +1,4 @@
-//! One node alone: its scripts, its settings, its own restarts.
+//! Tests a single node: its scripts, settings and restarts.
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -20,12 +20,14 @@ fn patch(cluster: &Cluster, change: &Value) -> (u16, String) {
     http::patch(&cluster.nodes[0].rest(), "/config", &change.to_string()).expect("an answer")
 }
 
-/// PostgreSQL accepts writes before the cluster is there: its roles and scripts are made by them.
+/// Returns true if node 0 passes the `/primary` check. Accepting writes is not enough, because
+/// PostgreSQL already accepts them during bootstrap, for creating roles and running scripts.
 pub fn leads(cluster: &Cluster) -> bool {
     http::get(&cluster.nodes[0].rest(), "/primary").is_some_and(|(code, _)| code == 200)
 }
 
-/// post_bootstrap once, then on_start with role primary once, nothing before.
+/// `post_bootstrap` runs once, then `on_start` runs once with the role primary. No callback runs
+/// earlier.
 /// Spec: P-4, P-9, I-7, CB-1.
 #[test]
 fn scripts_are_told_of_the_birth_and_of_a_restart() {
@@ -50,7 +52,8 @@ fn scripts_are_told_of_the_birth_and_of_a_restart() {
     assert_eq!(lines(&told)[2], "on_reload primary e2e");
 }
 
-/// It would end with the daemon: half done it leaves the leader's address on this host.
+/// Otherwise the callback would be terminated with the daemon, and could leave the leader's address
+/// assigned to this host.
 #[test]
 fn on_stop_is_done_before_the_daemon_ends() {
     let dir = scripts();
@@ -62,8 +65,9 @@ fn on_stop_is_done_before_the_daemon_ends() {
     assert_eq!(lines(&gone).last().map(String::as_str), Some("done"));
 }
 
-/// A failing post_bootstrap is an attempt that failed: set aside, said, and tried again.
-/// The superuser's password, lent to the script, is not left in the passfile.
+/// If `post_bootstrap` fails, the attempt fails: its data is moved aside, the failure is reported,
+/// and bootstrap is retried. The superuser's password, which is made available to the script, does
+/// not remain in the password file.
 /// Spec: P-5, X-1, X-2, X-3, X-5, EX-26, HK-5.
 #[test]
 fn a_failing_post_bootstrap_is_told_and_tried_again() {
@@ -78,7 +82,7 @@ fn a_failing_post_bootstrap_is_told_and_tried_again() {
     wait_until("a first attempt", 60, || !lines(&born).is_empty());
     let state = || http::get_json(&cluster.nodes[0].rest(), "/patroni").map(|b| b["state"].clone());
     wait_until("its failure to be shown", 20, || state() == Some(json!("initdb failed")));
-    // On a busy machine the next attempt may be under way by now.
+    // On a busy machine the next attempt may already be running.
     let aside = cluster.nodes[0].dir.join("data.failed");
     wait_until("the attempt to be kept", 20, || aside.join("PG_VERSION").exists());
     let has_password =
@@ -92,7 +96,8 @@ fn a_failing_post_bootstrap_is_told_and_tried_again() {
     assert!(!has_password(&passfile), "it is left in the passfile");
 }
 
-/// An initdb that fails is said with its last words, kept for a look, and tried again.
+/// A failed initdb is reported with its last output. Its data is kept for inspection, and it is
+/// retried.
 /// Spec: B-7, X-2.
 #[test]
 fn a_failing_initdb_is_told_and_tried_again() {
@@ -125,8 +130,8 @@ fn a_failing_initdb_is_told_and_tried_again() {
     wait_until("the cluster", 60, || leads(&cluster));
 }
 
-/// Directories that PostgreSQL and its tools write to are made; where that cannot be, the daemon
-/// ends before it begins anything, and names the key.
+/// Directories that PostgreSQL and its tools write to are created. If that is impossible, the
+/// daemon exits before it starts anything and names the configuration key.
 /// Spec: EX-8.
 #[test]
 fn directories_that_are_missing_are_made_or_named() {
@@ -219,7 +224,7 @@ fn a_scheduled_restart_keeps_its_conditions() {
         node.postmaster().is_some_and(|pid| Some(pid) != before) && node.sql("SELECT 1").is_some()
     });
     wait_until("it to be over", 15, || shown().is_some_and(|s| s.is_null()));
-    // The schedule is for the server that is known when it is made.
+    // A schedule applies to the postmaster that is known when the schedule is created.
     wait_until("the new server", 15, || {
         begun().is_some_and(|at| at.is_string()) && begun() != first
     });
@@ -269,19 +274,21 @@ fn a_daemon_killed_while_it_stops_lives_again() {
 #[test]
 fn an_idle_cluster_writes_nothing() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
-    std::thread::sleep(Duration::from_secs(4)); // the arbiter steps apart from the holder
+    std::thread::sleep(Duration::from_secs(4)); // lets the arbiter move off the holder
     let commit = || Some(cluster.nodes[0].dump()?["raft"]["commit"].clone());
     let is_idle = || {
         let before = commit();
-        // What a daemon looks at every ten seconds, it looks at meanwhile.
+        // Wait long enough to include the daemon's ten-second periodic checks.
         std::thread::sleep(Duration::from_secs(12));
         before.is_some() && commit() == before
     };
-    // On a busy machine the arbiter may change at any time, and each one makes an entry.
+    // Retry, because on a busy machine the arbiter may change at any time, and each new arbiter
+    // appends an entry.
     assert!((0..4).any(|_| is_idle()), "it writes every 12 s");
 }
 
-/// Passwords are in the file, and nowhere else that anybody reads.
+/// Passwords appear only in the configuration file, and not in logs, dumps, REST responses or
+/// process arguments.
 #[test]
 fn no_password_gets_out() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
@@ -313,8 +320,8 @@ fn a_dump_of_a_stopped_node_tells_no_secret() {
     assert!(dump.contains("archive_command") && !dump.contains("archive-geheim"), "{dump}");
 }
 
-/// A child that a postmaster forked just before it was killed looks like a postmaster until it ends.
-/// Whoever took it for one would wait for a server that never comes.
+/// A child forked just before the postmaster was killed looks like a postmaster until it exits.
+/// Mistaking it for one would mean waiting for a server that never becomes ready.
 #[test]
 fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
     let Some(cluster) = Cluster::start_all(alone(json!({}))) else { return };
@@ -334,7 +341,8 @@ fn a_child_of_the_dead_postmaster_is_not_taken_for_one() {
     }
 }
 
-/// A process of the server program's name that stands in the data directory and has no title.
+/// Starts a process that is named like the server binary, runs in the data directory, and has no
+/// process title.
 fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
     let program = dir.join("postgres");
     fs::copy("/bin/sleep", &program).expect("it can be copied");
@@ -342,7 +350,7 @@ fn looks_like_a_postmaster(data: &Path, dir: &Path, lives_s: &str) -> Child {
     command.arg(lives_s).current_dir(data).spawn().expect("it starts")
 }
 
-/// A second daemon would stop the server with which the first one leads.
+/// A second daemon would stop the server of the first one, which is the leader.
 #[test]
 fn a_second_daemon_on_the_same_data_is_refused() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..alone(json!({})) }) else { return };
@@ -388,7 +396,7 @@ fn query_asks_only_a_member_that_has_the_wanted_role() {
     let (code, done) = said("CREATE DATABASE gone");
     assert!(code == Some(0) && done[19..] == *"\tERROR, SQLSTATE: no results to fetch\n", "{done}");
     assert!(said("SELECT * FROM nowhere").1.ends_with("\tERROR, SQLSTATE: 42P01\n"));
-    // A user's statement finds the user's tables, and needs no rights of a superuser.
+    // A user's statement sees that user's tables and needs no superuser privileges.
     cluster.nodes[0].sql("CREATE TABLE mine AS SELECT 7 AS seven");
     cluster.nodes[0].sql("GRANT SELECT ON mine TO PUBLIC");
     cluster.nodes[0].sql(&format!("CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'"));

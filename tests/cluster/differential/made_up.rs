@@ -1,4 +1,4 @@
-//! The made-up side: a quiet simulated cluster of three.
+//! The simulated side: a three-node cluster without random faults.
 use std::collections::BTreeSet;
 
 use surus::sim::engine::world::World;
@@ -9,7 +9,7 @@ use surus::sim::postgres::commits;
 
 use super::Side;
 
-/// Longer than any history.
+/// A duration longer than any history.
 const LONG_MS: u64 = 3_600_000;
 
 pub struct MadeUp {
@@ -20,7 +20,7 @@ impl MadeUp {
     pub fn new(seed: u64) -> MadeUp {
         let mut plan = Plan::quiet(seed, 3);
         plan.heal_at = LONG_MS;
-        plan.write_ms_max = LONG_MS; // writes are steps of the histories
+        plan.write_ms_max = LONG_MS; // writes happen only as history steps
         let mut made_up = MadeUp { world: World::new(plan) };
         made_up.pass(10_000);
         made_up

@@ -1,7 +1,9 @@
-//! The simulator against reality: the same histories, step by step, on made-up and real clusters.
+//! Compares the simulator with reality by running the same histories, step by step, on a simulated
+//! and a real cluster.
 //!
-//! After each step both are left alone until they are at rest, and say who leads on which timeline,
-//! how many replicas stream, and how many acknowledged writes are gone. The two must say the same.
+//! After each step, both clusters run until they are quiescent. They then report the leader and its
+//! timeline, the number of streaming replicas, and the number of lost acknowledged writes. The
+//! reports must match.
 mod made_up;
 mod real;
 
@@ -11,7 +13,7 @@ use serde::Deserialize;
 
 use super::stopwatch::Stopwatch;
 
-/// Simulated or real time for a step to come to rest.
+/// Maximum simulated or real time, in seconds, for a cluster to become quiescent after a step.
 const REST_S: u64 = 90;
 
 #[derive(Deserialize)]
@@ -20,20 +22,20 @@ pub struct History {
     pub steps: Vec<String>,
 }
 
-/// A cluster of three that things can be done to.
+/// A three-node cluster to which the steps of a history can be applied.
 pub trait Side {
-    /// The one node that takes writes.
+    /// Returns the only node that accepts writes.
     fn leader(&self) -> Option<usize>;
     fn timeline(&self, node: usize) -> u32;
-    /// Those of `among` that stream from the leader.
+    /// Returns how many nodes in `among` stream from the leader.
     fn streaming(&self, leader: usize, among: &BTreeSet<usize>) -> usize;
     fn act(&mut self, step: &str, node: usize);
-    /// Acknowledged writes that were replicated, and are gone.
+    /// Returns the number of acknowledged, replicated writes that were lost.
     fn lost(&self) -> usize;
     fn pass(&mut self, ms: u64);
 }
 
-/// Who is there to lead or follow, as far as the history itself says.
+/// Runs a history and tracks which nodes its steps have left available to lead or follow.
 struct Teller<'a, S: Side> {
     side: &'a mut S,
     away: BTreeSet<usize>,
@@ -41,7 +43,7 @@ struct Teller<'a, S: Side> {
     first: u32,
 }
 
-/// What both sides must agree on, a line for every step.
+/// Runs `history` and returns one summary line per step. Both sides must produce the same lines.
 pub fn tell(side: &mut impl Side, history: &History) -> Vec<String> {
     let mut teller = Teller { side, away: BTreeSet::new(), leader: None, first: 0 };
     teller.rest(REST_S * 1000);
@@ -78,7 +80,7 @@ impl<S: Side> Teller<'_, S> {
         let Some(leader) = leader else { return format!("nobody leads, {lost} lost") };
         let streaming = self.side.streaming(leader, &self.present());
         let Some(before) = before else {
-            // Which of those that came back was heard first is a matter of randomness.
+            // It is random which of the returning nodes becomes reachable first.
             self.first = self.side.timeline(leader);
             return format!("a node leads again, {streaming} stream, {lost} lost");
         };
@@ -87,10 +89,10 @@ impl<S: Side> Teller<'_, S> {
         format!("{who} leads, {later} timelines later, {streaming} stream, {lost} lost")
     }
 
-    /// Until nothing changes any more.
+    /// Advances time until nothing changes anymore, for at most `ms_max` milliseconds.
     fn rest(&mut self, ms_max: u64) {
         let (mut passed, mut quiet) = (1500, 0);
-        self.side.pass(1500); // it takes a moment to begin
+        self.side.pass(1500); // the step takes a moment to have an effect
         while passed < ms_max && quiet < 8 {
             self.side.pass(250);
             passed += 250;
@@ -114,7 +116,8 @@ fn histories() -> Vec<History> {
     serde_json::from_str(include_str!("histories.json")).expect("the histories can be read")
 }
 
-/// On the simulator alone, several seeds say the same: what is compared is no matter of randomness.
+/// Several simulator seeds must give the same result, which shows that the compared values do not
+/// depend on randomness.
 #[test]
 fn made_up_clusters_agree_with_each_other() {
     for history in histories() {
@@ -142,7 +145,8 @@ fn made_up_and_real_clusters_agree() {
             }
         }
     }
-    // What takes a lease away there is no difference of the clusters.
+    // A machine stall can cost the real cluster its lease, which is not a real difference between
+    // the two.
     let still = watch.longest();
     assert!(differences.is_empty(), "{differences:#?}\nthe machine stood still for {still:?}");
 }

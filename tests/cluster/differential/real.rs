@@ -12,7 +12,7 @@ use crate::harness::{http, process};
 pub struct Real {
     cluster: Cluster,
     network: Network,
-    /// Ids that were acknowledged, and seen on every node that was there.
+    /// The highest acknowledged row ID. These rows were observed on every available node.
     written: std::cell::Cell<u64>,
 }
 

@@ -6,7 +6,7 @@ use crate::harness::http;
 use crate::harness::network::Network;
 
 /// The source loses power during the checkpoint that precedes a base backup, while the connection
-/// is idle. No member can take over, so only TCP keepalives can end the copy.
+/// is idle. No member can take over, so only TCP keepalives can abort the base backup.
 #[test]
 fn base_backup_from_powered_off_source_fails_and_restarts() {
     let Some(network) = Network::make(2) else { return };

@@ -1,11 +1,13 @@
-//! One signal reaches both the leader's daemon and its guard, as that of `pkill surus` does, and not PostgreSQL.
+//! Tests a signal that reaches both the leader's daemon and its guard but not PostgreSQL, as `pkill
+//! surus` does.
 use rustix::process::Signal;
 
 use super::moved_data_dir::guard;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::process;
 
-/// Another node leads, and never beside the first. Returns that one, and the two processes.
+/// Signals both processes and asserts that another node becomes leader without overlapping with the
+/// old one. Returns the old leader and the two PIDs.
 fn signal_both(cluster: &Cluster, signal: Signal) -> (usize, [i32; 2]) {
     let old = cluster.leader();
     let writers = cluster.further_writers(old);

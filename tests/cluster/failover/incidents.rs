@@ -1,6 +1,6 @@
-//! What has taken public clusters down elsewhere, each with the test that is about it. Others stand where
-//! their fault is: a session from before a cut that goes on committing in `partition`, an archive in which a
-//! dead leader's timeline ends in `rewind`.
+//! Reproduces publicly reported outages of other clusters. Some are tested with the related fault
+//! instead: `partition` has a session that keeps committing after a partition, and `rewind` has an
+//! archive that contains the end of a dead leader's timeline.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Instant;
@@ -13,7 +13,8 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::process;
 use crate::replication::sync::synchronous;
 
-/// A disk of its own for this node's data directory; `None` where there are no loop devices.
+/// Mounts a separate disk on this node's data directory. Returns `None` if loop devices are
+/// unavailable.
 fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let node = &cluster.nodes[k];
     let image = node.dir.join("disk");
@@ -25,8 +26,8 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     Some(disk)
 }
 
-/// The leader's storage hangs and its daemon dies, while its processes cannot even be killed and its
-/// walsenders go on: another node leads, and the replicas follow that one.
+/// The leader's storage hangs and its daemon dies. Its processes cannot be killed, and its
+/// walsenders keep running. Another node must become leader, and the replicas must follow it.
 #[test]
 fn a_primary_whose_storage_is_dead_is_replaced_and_comes_back() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
@@ -69,8 +70,9 @@ fn storage_dies(cluster: &mut Cluster, disks: &[Loop], with_its_daemon: bool) {
     cluster.wait_same_rows();
 }
 
-/// Backup tools want their login in the environment of the whole service, and every replica was refused with
-/// it. Source: fly-apps/postgres-ha#94, patroni/patroni#1489.
+/// Backup tools expect their credentials in the environment of the whole service. Replicas that
+/// used those credentials would all be rejected. Source: fly-apps/postgres-ha#94,
+/// patroni/patroni#1489.
 #[test]
 fn a_login_in_the_services_environment_is_not_that_of_the_standbys() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
@@ -79,8 +81,8 @@ fn a_login_in_the_services_environment_is_not_that_of_the_standbys() {
     cluster.wait_settled(60);
 }
 
-/// A new leader in strict synchronous mode commits nothing until a standby streams, and the only one that
-/// may has to be rewound from it first.
+/// A new leader in strict synchronous mode commits nothing until a standby streams, but the only
+/// eligible standby must first be rewound from that leader.
 #[test]
 fn a_strict_leader_whose_only_standby_needs_a_rewind_gets_it_back() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };

@@ -1,4 +1,4 @@
-//! The leader's processes die or hang one by one; the machine they run on stays.
+//! Tests the crash or hang of individual processes on the leader while its machine stays up.
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -29,7 +29,8 @@ fn a_killed_postmaster_is_restarted_in_place() {
 
 #[test]
 fn a_daemon_that_returns_within_ttl_costs_no_write() {
-    // Time for a daemon that starts slowly, and no more than the test can wait out.
+    // The `ttl` is long enough for a slow daemon start and short enough for the test to wait for
+    // it.
     let spec = Spec { ttl_s: 15, ..Spec::default() };
     let ttl = Duration::from_secs(spec.ttl_s.into());
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
@@ -72,20 +73,22 @@ fn a_frozen_daemon_loses_the_lead_and_rejoins() {
     assert_ne!(cluster.wait_settled(60), leader);
     let seen = writers.stop();
     assert_eq!(seen.overlap_ms(), 0, "two nodes took writes");
-    // The guard stops PostgreSQL in the middle of its work, and replication is asynchronous.
+    // Later writes may be lost, because the guard stops PostgreSQL abruptly and replication is
+    // asynchronous.
     cluster.wait_holds_everywhere(&seen.acked_before(frozen));
     cluster.wait_same_rows();
 }
 
-/// The time of each phase of a failover is known afterwards, on every member.
+/// After a failover, every member knows the time of each of its phases.
 #[test]
 fn the_phases_of_a_failover_are_recorded() {
-    // One arbiter has to see them all: with a longer ttl it is not replaced for a moment's silence.
+    // A single arbiter must observe all phases. With a longer `ttl`, a brief stall does not replace
+    // it.
     let spec = Spec { ttl_s: 12, ..Spec::default() };
     let ttl_ms = u64::from(spec.ttl_s) * 1000;
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let leader = cluster.wait_settled(30);
-    // An arbiter that is lost with the leader times nothing.
+    // If the arbiter is lost together with the leader, no times are recorded.
     let is_apart = || cluster.ctl(leader, &["arbiter"]).1.contains("no single loss costs both");
     wait_until("the arbiter to be another node", 60, is_apart);
     let killed = Instant::now();
@@ -103,7 +106,8 @@ fn the_phases_of_a_failover_are_recorded() {
     let names = ["lease_over", "positions", "granted", "promoted", "writable"];
     let phases = names.map(|name| change["phases_ms"][name].as_u64().expect(name));
     assert!(phases.is_sorted() && phases[0] > ttl_ms * 2 / 3, "{change}");
-    // It counts from the last sign of the leader, a heartbeat before its death, or more on a busy machine.
+    // Times are measured from the leader's last message, which is one heartbeat before its death,
+    // or more on a busy machine.
     assert!(phases[4] < known + 5000, "known after {known} ms: {change}");
     let (code, shown) = cluster.ctl(next, &["history", "--phases", "-f", "tsv"]);
     assert!(code == 0 && shown.contains(&phases[2].to_string()), "{shown}");

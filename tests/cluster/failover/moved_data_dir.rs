@@ -1,5 +1,6 @@
-//! The leader's data directory is moved aside while PostgreSQL runs: it would go on acknowledging
-//! what is nowhere. It is stopped before anybody else may write.
+//! Tests moving the leader's data directory while PostgreSQL is running. The server would keep
+//! acknowledging commits that are not in the configured directory, so it must be stopped before
+//! another node accepts writes.
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -19,15 +20,16 @@ fn works(pid: i32) -> bool {
     fs::read_link(format!("/proc/{pid}/cwd")).is_ok()
 }
 
-/// What lies under the directory's name when it was moved.
+/// What is at the data directory's path after the move.
 #[derive(Clone, Copy, PartialEq)]
 enum Instead {
     Nothing,
-    /// A link to a copy, as one puts there who moves the data to another disk.
+    /// A symlink to a copy, as an operator creates when moving the data to another disk.
     LinkToCopy,
 }
 
-/// Moves it; the other leads, the old postmaster is gone by then, and no two acknowledged at once.
+/// Moves the leader's data directory. Asserts that another node becomes leader only after the old
+/// postmaster has exited, and that no two nodes acknowledged writes concurrently.
 fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
     let old = cluster.leader();
     let writers = cluster.further_writers(old);
@@ -39,7 +41,7 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
     let (data, aside) = (cluster.nodes[old].data(), cluster.nodes[old].dir.join("aside"));
     let copy = cluster.nodes[old].dir.join("copy");
     if instead == Instead::LinkToCopy {
-        // It says that it failed where the server has removed a file meanwhile.
+        // Ignore the exit code, because cp fails if the server removes a file during the copy.
         Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp");
         assert!(copy.join("global/pg_control").exists());
     }
@@ -56,7 +58,7 @@ fn another_takes_over(cluster: &Cluster, freeze: bool, instead: Instead) {
         cluster.nodes[old].signal(Signal::CONT);
     }
     if instead == Instead::LinkToCopy {
-        // What was copied while it was written to is no backup: a person has to replace it.
+        // A copy of a running server is not a valid backup, so an operator has to replace it.
         assert_eq!(writers.stop().overlap_ms(), 0, "two writers at once");
         return;
     }
@@ -77,7 +79,8 @@ fn a_leader_whose_directory_is_moved_is_stopped_first() {
     another_takes_over(&cluster, false, Instead::LinkToCopy);
 }
 
-/// Its end is told, not found with the pulse, which is half a minute away here.
+/// The daemon is notified of the guard's exit. It does not wait for periodic maintenance, which
+/// runs every 30 seconds here.
 /// Spec: SEC-38.
 #[test]
 fn a_killed_guard_is_replaced_before_the_pulse() {
@@ -104,7 +107,8 @@ fn a_killed_guard_is_replaced_before_the_pulse() {
     assert_eq!(cluster.nodes[0].postmaster(), postmaster, "PostgreSQL is left as it is");
 }
 
-/// Nobody but the next daemon can replace it, and start the PostgreSQL that has ended with it.
+/// Only the next daemon can replace the guard and restart PostgreSQL, which was terminated together
+/// with the guard.
 #[test]
 fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -121,7 +125,8 @@ fn a_guard_that_died_with_its_daemon_is_replaced_by_the_next() {
     assert_ne!(guard(&cluster, 0), first);
 }
 
-/// It waited for ever for a leader to copy from, also after its daemon was killed. Promise P7.
+/// Otherwise the node would wait forever for a leader to copy from, even after a daemon restart.
+/// Promise P7.
 #[test]
 fn data_that_are_put_back_lead_again() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -137,7 +142,8 @@ fn data_that_are_put_back_lead_again() {
     assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));
 }
 
-/// pg_ctl sees its order obeyed, and the node comes back as Patroni's would.
+/// pg_ctl observes a successful stop, and the server is then restarted as it would be under
+/// Patroni.
 #[test]
 fn a_server_that_is_stopped_by_hand_has_stopped() {
     let spec = Spec { nodes: 1, ..Spec::default() };

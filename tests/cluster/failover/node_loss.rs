@@ -1,5 +1,5 @@
-//! All processes of a node end at once, as when its power fails, or stand still, as when it is
-//! suspended; later it returns.
+//! Tests nodes whose processes all die at once (power failure) or all freeze (suspend), and which
+//! return later.
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -15,15 +15,16 @@ use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 use crate::tracer::Traced;
 
-/// What a primary leaves behind that died with writes nobody else has.
+/// The outcome of losing a primary that had unreplicated writes.
 struct Loss {
     old: usize,
     new: usize,
-    /// Rows that the others had, too.
+    /// The rows that the replicas also had.
     shared: BTreeSet<u64>,
 }
 
-/// Rows that one replica has, and the other one has by now: on a busy machine either may still lack all of them.
+/// Returns the rows of one replica once the other replica has them too. On a busy machine, either
+/// replica may not have any rows yet.
 fn rows_of_both(cluster: &Cluster, [one, other]: [usize; 2]) -> BTreeSet<u64> {
     let mut rows = BTreeSet::new();
     wait_until("rows on both replicas", 10, || {
@@ -33,7 +34,7 @@ fn rows_of_both(cluster: &Cluster, [one, other]: [usize; 2]) -> BTreeSet<u64> {
     rows
 }
 
-/// Keeps the leader's last writes to itself, and kills the whole node.
+/// Prevents the leader's last writes from being replicated, then kills all processes of the node.
 fn lose_leader(cluster: &mut Cluster, writers: &Writers) -> Loss {
     let old = cluster.leader();
     wait_until("some writes", 10, || writers.acked().len() > 50);
@@ -92,7 +93,8 @@ fn without_pg_rewind_its_data_is_moved_aside() {
     assert_eq!(aside(&cluster, loss.old), 1, "what only it had is kept");
 }
 
-/// Stops all processes of a node. The clock goes on, as it does for a machine that is suspended.
+/// Freezes all processes of a node and returns their PIDs. The clock keeps running, as it does for
+/// a suspended machine.
 fn suspend(dir: &Path) -> Vec<i32> {
     let mut frozen = Vec::new();
     loop {
@@ -106,10 +108,9 @@ fn suspend(dir: &Path) -> Vec<i32> {
     }
 }
 
-/// PostgreSQL goes on before its guard, which is the worst order: for a moment nothing keeps it
-/// from writing. In synchronous mode none of these writes is acknowledged, and the node comes back
-/// as a replica.
-/// Promises P2 and P7.
+/// PostgreSQL resumes before its guard, which is the worst case because for a moment nothing
+/// prevents it from writing. In synchronous mode none of these writes is acknowledged, and the node
+/// rejoins as a replica. Promises P2 and P7.
 #[test]
 fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     let file = json!({"bootstrap": {"dcs": {"synchronous_mode": true}}});
@@ -145,7 +146,7 @@ fn a_suspended_primary_acknowledges_nothing_more_and_follows() {
     cluster.wait_same_rows();
 }
 
-/// Whole data directories beside the node's own.
+/// Returns the number of complete data directories next to the node's data directory.
 fn aside(cluster: &Cluster, k: usize) -> usize {
     let entries = fs::read_dir(&cluster.nodes[k].dir).expect("it is there").flatten();
     let beside = entries.map(|e| e.path()).filter(|path| *path != cluster.nodes[k].data());

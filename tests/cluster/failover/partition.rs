@@ -1,4 +1,4 @@
-//! Partitions, in both directions and in one: see `network`.
+//! Tests symmetric and asymmetric network partitions, created by the `network` module.
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -8,8 +8,8 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::network::Network;
 
-/// ttl of a leader that is to outlive the loss of the arbiter, which a replica may be, on a machine that stands still
-/// during the election of the next one.
+/// A `ttl` with which the leader survives the loss of the arbiter, which may be a replica, even if
+/// the machine stalls during the next election.
 const OUTLIVES: Duration = Duration::from_secs(12);
 
 #[test]
@@ -43,7 +43,7 @@ fn partitions_never_make_two_writers() {
     cluster.wait_same_rows();
 }
 
-/// Gives the cluster this ttl, and waits until the leader's lease has it.
+/// Sets the cluster's `ttl` and waits until the leader's lease uses it.
 fn lease_lasts(cluster: &Cluster, leader: usize, ttl: Duration) {
     cluster.configure(leader, &json!({"ttl": ttl.as_secs()}));
     let left_ms = || {
@@ -60,13 +60,13 @@ fn leader_is_cut_off(cluster: &Cluster, network: &Network, cut: impl Fn(usize, u
     cluster.others(leader).into_iter().for_each(|other| cut(leader, other));
     wait_until("the other side to lead", 30, || cluster.writable().is_some_and(|k| k != leader));
     eprintln!("the other side takes writes after {:?}", began.elapsed());
-    std::thread::sleep(Duration::from_secs(1)); // in which both would write
+    std::thread::sleep(Duration::from_secs(1)); // time for a double write to show
     network.heal();
     cluster.wait_settled(60);
 }
 
-/// As by a firewall's new rule: no majority is left, and the other server promises over REST. Its slots follow
-/// meanwhile.
+/// Simulates a new firewall rule. There is no quorum, so the other member sends its failsafe
+/// promise over REST. Its slots keep advancing in the meantime.
 /// Spec: FS-6, FS-27.
 #[test]
 fn a_leader_goes_on_where_only_the_raft_port_is_cut_off() {
@@ -102,7 +102,7 @@ fn a_leader_goes_on_where_only_the_raft_port_is_cut_off() {
     wait_until("the other server's slot to follow", 20, follows);
 
     (0..2).for_each(|k| network.open_port(k, cluster.address(1 - k).raft));
-    // All looks settled before a majority has found together again.
+    // The cluster appears settled even before the quorum is restored, so wait for the log message.
     let is_over = || cluster.nodes[leader].said("failsafe mode was active for") > 0;
     wait_until("the end of the mode", 20, is_over);
     assert_eq!(cluster.wait_settled(60), leader);

@@ -1,4 +1,4 @@
-//! Planned exchanges that cannot be finished.
+//! Tests switchovers that cannot be completed.
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -9,7 +9,7 @@ use crate::harness::sql::Sql;
 use crate::harness::{http, process};
 use crate::replication::sync::process_of;
 
-/// No standby receives the last commits, and no mode protects them: the leader goes on.
+/// No standby receives the last commits, and synchronous mode is off. The leader must continue.
 /// Spec: SW-8.
 #[test]
 fn a_switchover_without_a_standby_that_follows_loses_no_commit() {

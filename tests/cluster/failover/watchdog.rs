@@ -1,4 +1,4 @@
-//! The kernel's watchdog behind the guard; a pipe stands in its place.
+//! Tests the kernel watchdog, which backs up the guard. A FIFO simulates the device.
 use std::fs::{File, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
@@ -9,7 +9,7 @@ use crate::admin::single_node::alone;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::{http, process};
 
-/// The watchdog device of a node, as a pipe, and what was written to it.
+/// A node's simulated watchdog device and the data written to it.
 struct Device {
     pipe: File,
     said: String,
@@ -17,8 +17,8 @@ struct Device {
 }
 
 impl Device {
-    /// Starts one node that needs its device to lead, and waits until it leads and feeds the
-    /// device.
+    /// Starts one node that requires its watchdog, and waits until the node is the leader and feeds
+    /// the device.
     fn of_one_node() -> Option<(Cluster, Device)> {
         let place = tempfile::tempdir().expect("a directory");
         crate::harness::cluster::open_to_all(place.path());
@@ -28,7 +28,8 @@ impl Device {
         let pipe = pipe.read(true).write(true).custom_flags(libc::O_NONBLOCK);
         let pipe = pipe.open(&device).expect("it opens");
         let watchdog = json!({"mode": "required", "driver": "testing", "device": device});
-        // PostgreSQL is stopped long before the lease is over: a daemon that comes back needs time until then.
+        // PostgreSQL is stopped long before the lease expires, so a restarting daemon needs a long
+        // `ttl` to return in time.
         let spec = Spec { ttl_s: 30, ..alone(json!({ "watchdog": watchdog })) };
         let mut cluster = Cluster::plan(spec)?;
         cluster.give_away(&device);
@@ -39,7 +40,7 @@ impl Device {
         Some((cluster, device))
     }
 
-    /// Reads what was written to the device since the last look.
+    /// Reads the data written to the device since the last poll.
     fn look(&mut self) {
         let mut text = [0; 4096];
         let length = self.pipe.read(&mut text).unwrap_or(0);
@@ -51,7 +52,7 @@ impl Device {
         self.said.clear();
     }
 
-    /// Waits until the device was opened anew, and fed since.
+    /// Waits until the device has been reopened and then fed.
     #[track_caller]
     fn wait_fed(&mut self, what: &str) {
         wait_until(what, 10, || {
@@ -61,7 +62,8 @@ impl Device {
     }
 }
 
-/// The device counts on when its daemon dies, and resets the machine unless the next one feeds it.
+/// The device keeps counting down when its daemon dies, and resets the machine unless the next
+/// daemon feeds it.
 /// Spec: WD-2, WD-11.
 #[test]
 fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
@@ -77,8 +79,8 @@ fn a_daemon_that_comes_back_feeds_the_watchdog_of_the_last() {
     assert!(device.said.ends_with('V'), "it stands down with PostgreSQL: {}", device.said);
 }
 
-/// The device resets no machine on which a person works in a pause; afterwards it counts again, as
-/// before.
+/// During a pause the watchdog must not reset a machine on which an operator is working. It is
+/// rearmed after the pause.
 /// Spec: PA-15, WD-12.
 #[test]
 fn in_a_pause_the_device_does_not_count() {
@@ -101,8 +103,8 @@ fn in_a_pause_the_device_does_not_count() {
     device.wait_fed("the device to count again");
 }
 
-/// A stop in order closes the device only when no process of PostgreSQL is left: a server that does
-/// not end is what the device is for. Left open after that it would reset a healthy machine.
+/// A clean shutdown closes the device only when no PostgreSQL process is left, because the watchdog
+/// exists for servers that fail to stop. Leaving it open after that would reset a healthy machine.
 /// Spec: WD-6.
 #[test]
 fn the_device_is_closed_when_nothing_can_write_any_more() {

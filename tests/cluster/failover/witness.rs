@@ -1,4 +1,4 @@
-//! Two servers and a witness, a voter without PostgreSQL.
+//! Tests two servers and a witness, which is a voter without PostgreSQL.
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -10,19 +10,21 @@ use crate::harness::http;
 use crate::replication::sync;
 
 const WITNESS: usize = 2;
-/// ttl in s of a leader that is to go on by promises. It asks for the first one after two renewals without an answer,
-/// and that one is written to a disk, which may take its time.
+/// The `ttl` in seconds for a leader that must continue on failsafe promises. The leader requests
+/// the first promise after two unanswered renewals, and that promise is written to disk, which may
+/// be slow.
 pub const PROMISED_S: u32 = 12;
-/// Time for which such a leader is seen to write: without promises its lease is over before.
+/// How long such a leader must keep accepting writes. Without promises its lease would expire
+/// sooner.
 pub const GOES_ON: Duration = Duration::from_secs(PROMISED_S as u64 + 3);
 
 fn streams(cluster: &Cluster) -> bool {
     cluster.writable().is_some_and(|leader| cluster.streaming_from(leader).len() == 1)
 }
 
-/// A witness votes the remaining server into the lead, and what it answers over REST follows the
-/// configuration in force: it went on with the one that it had started with. As it stops it gives up its vote: of the
-/// two that are left, one that stops in order leaves a majority behind.
+/// A witness provides the vote that elects the remaining server. Its REST responses follow the
+/// effective configuration, not the one that it started with. It gives up its vote when it stops,
+/// so that a clean shutdown of either remaining node still leaves a quorum.
 /// Spec: CON-16.
 #[test]
 fn witness_replaces_the_third_server() {
@@ -51,8 +53,8 @@ fn witness_replaces_the_third_server() {
     wait_until("two voters", 10, || shutdown::voters(&cluster, other) == 2);
 }
 
-/// All witnesses are lost at once, and with them the majority: the leader writes on while the other server
-/// promises not to lead, and no longer.
+/// All witnesses are lost simultaneously, and with them the quorum. The leader accepts writes only
+/// for as long as the other server promises not to become leader.
 /// Spec: FS-1, FS-2, FS-5, FS-21, FS-22, FS-25, FS-29.
 #[test]
 fn leader_goes_on_without_its_witnesses_while_every_server_answers() {
@@ -90,6 +92,6 @@ fn leader_goes_on_without_its_witnesses_while_every_server_answers() {
     assert_eq!(cluster.wait_writable(30), leader, "it leads again");
     let told = |text: &str| cluster.nodes[leader].said(text) > 0;
     assert!(told("because failsafe mode is enabled and all members are accessible"));
-    // It may not even have stopped, but have been too busy to answer.
+    // The leader may not have stopped at all, but only have been too busy to respond.
     wait_until("the end of the mode", 20, || told("failsafe mode was active for"));
 }

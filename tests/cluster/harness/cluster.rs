@@ -1,4 +1,5 @@
-//! The nodes of one test: their files, their daemons, and questions to them.
+//! The nodes of one test cluster: their configuration files, their daemons, and helpers to query
+//! them.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,17 +16,17 @@ use super::writers::Writers;
 use super::{http, process};
 use crate::ports::free_ports;
 
-/// The ttl in s of a test that names no other.
+/// The default `ttl` of a test, in seconds.
 pub const TTL_S: u32 = 6;
 
-/// What the clusters of the tests differ in.
+/// The settings that vary between test clusters.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub nodes: usize,
-    /// A leader outlives a machine that stands still for three quarters of it.
+    /// The lease `ttl` in seconds. A leader survives a machine stall of three quarters of it.
     pub ttl_s: u32,
     pub use_pg_rewind: bool,
-    /// Merged into every node's file.
+    /// Settings merged into every node's configuration file.
     pub file: Value,
 }
 
@@ -36,8 +37,8 @@ impl Default for Spec {
 }
 
 impl Spec {
-    /// For a test in which no leader may be lost: its lease outlives a machine or a disk that stands still for long,
-    /// and a daemon that comes back late.
+    /// Returns a spec for tests in which the leader must not be lost. Its lease survives long
+    /// machine or disk stalls and a slow daemon restart.
     pub fn steady() -> Spec {
         Spec { ttl_s: 20, ..Spec::default() }
     }
@@ -50,7 +51,7 @@ pub struct Cluster {
     began: Instant,
 }
 
-/// The programs' directory, or `None` when the test is to be skipped.
+/// Returns the directory of the PostgreSQL binaries, or `None` if the test must be skipped.
 pub fn bin_dir() -> Option<PathBuf> {
     match Server::find_bin_dir(None, None) {
         Ok(dir) => Some(dir),
@@ -62,17 +63,18 @@ pub fn bin_dir() -> Option<PathBuf> {
     }
 }
 
-/// Shortest limit in s of a wait for what has no limit of its own: a busy machine takes several times as long as an idle
-/// one, and may stand still for seconds.
+/// Minimum timeout in seconds for waits whose duration is not under test. A busy machine is several
+/// times slower than an idle one and may stall for seconds.
 const PATIENCE_S: u64 = 90;
 
-/// Waits for `holds`, at most `seconds`, or [`PATIENCE_S`] where that is longer.
+/// Waits for `condition`, for at most `seconds` or [`MIN_WAIT_TIMEOUT_S`], whichever is longer.
 #[track_caller]
 pub fn wait_until(what: &str, seconds: u64, holds: impl FnMut() -> bool) {
     wait_within(what, seconds.max(PATIENCE_S), holds);
 }
 
-/// Waits for `holds`, at most `seconds`, which are what is tested: with the fault it would take longer.
+/// Waits for `condition` for at most `seconds`. Use this when the time limit itself is under test,
+/// because the defect would make the wait take longer.
 #[track_caller]
 pub fn wait_within(what: &str, seconds: u64, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
@@ -84,13 +86,14 @@ pub fn wait_within(what: &str, seconds: u64, mut holds: impl FnMut() -> bool) {
 }
 
 impl Cluster {
-    /// Files and ports, nothing runs yet. `None`: no PostgreSQL here, the test is skipped.
+    /// Creates the files and allocates the ports without starting anything. Returns `None` if
+    /// PostgreSQL is not installed, in which case the test is skipped.
     pub fn plan(spec: Spec) -> Option<Cluster> {
         let hosts = vec![String::from("127.0.0.1"); spec.nodes];
         Cluster::plan_at(spec, hosts, |_| Vec::new())
     }
 
-    /// The same with an address of its own for every node.
+    /// Like [`Cluster::plan`], but with a separate address for every node.
     pub fn plan_at(
         spec: Spec,
         hosts: Vec<String>,
@@ -122,7 +125,8 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// A cluster whose nodes all stream, with the table that the writers need.
+    /// Starts a cluster, waits until all replicas stream, and creates the table that the writers
+    /// need.
     pub fn start_all(spec: Spec) -> Option<Cluster> {
         let mut cluster = Cluster::plan(spec)?;
         (0..cluster.nodes.len()).for_each(|k| cluster.start(k));
@@ -149,14 +153,14 @@ impl Cluster {
             .expect("chmod");
     }
 
-    /// Makes a path the property of whom the daemons run as.
+    /// Changes the owner of `path` to the OS user that runs the daemons.
     pub fn give_away(&self, path: &Path) {
         if let Some(account) = Account::for_data_dir(&self.nodes[0].data()).expect("an account") {
             account.own(path).expect("chown");
         }
     }
 
-    /// A node's file; JSON is YAML too.
+    /// Returns a node's configuration as JSON, which is also valid YAML.
     fn file_of(&self, k: usize, bin_dir: &Path) -> Value {
         let (node, spec) = (&self.nodes[k], &self.spec);
         let at = |port: u16| format!("{}:{port}", node.at.host);
@@ -190,7 +194,8 @@ impl Cluster {
                         },
                     },
                 },
-                // As with `fsync`: where a disk is busy, the flush of each file takes longer than all else.
+                // `no-sync` has the same reason as `fsync: off`: on a busy disk, syncing each file
+                // takes longer than everything else.
                 "initdb": [{ "encoding": "UTF8" }, { "locale": "C" }, "data-checksums", "no-sync"],
                 "pg_hba": [
                     "host replication replicator all scram-sha-256",
@@ -217,7 +222,7 @@ impl Cluster {
         file
     }
 
-    /// Changes a node's file before its next start.
+    /// Merges `change` into a node's configuration file for its next start.
     pub fn edit(&self, k: usize, change: &Value) {
         let path = self.nodes[k].config();
         let text = fs::read_to_string(&path).expect("it was written");
@@ -226,7 +231,7 @@ impl Cluster {
         fs::write(path, file.to_string()).expect("it can be written");
     }
 
-    /// Takes a section out of a node's file before its next start.
+    /// Removes a section from a node's configuration file for its next start.
     pub fn leave_out(&self, k: usize, section: &str) {
         let path = self.nodes[k].config();
         let text = fs::read_to_string(&path).expect("it was written");
@@ -235,7 +240,8 @@ impl Cluster {
         fs::write(path, file.to_string()).expect("it can be written");
     }
 
-    /// From now on every initdb leaves a line in this file when it is `begun` and `finished`.
+    /// Wraps initdb so that every run appends the lines `begun` and `finished` to a file, and
+    /// returns the path of that file.
     pub fn count_initdb(&self) -> PathBuf {
         let bin = self.place.path().join("bin");
         let log = self.place.path().join("initdb.log");
@@ -264,7 +270,7 @@ impl Cluster {
         self.began
     }
 
-    /// The directory of all nodes; kept for a person to look at after `keep`.
+    /// Returns the directory that contains all nodes. After `keep`, it is preserved for inspection.
     pub fn root(&self) -> PathBuf {
         self.place.path().canonicalize().unwrap_or_default()
     }
@@ -282,7 +288,7 @@ impl Cluster {
         assert!(!node.is_running(), "{} runs already", node.name);
         let log = File::options().create(true).append(true).open(node.log()).expect("a log");
         let mut words = node.prefix.clone();
-        // Told to stop when this test is ended from outside and cannot clean up.
+        // Signal the daemon to stop if this test is killed and cannot clean up.
         words.extend(["setpriv", "--pdeathsig=TERM"].map(String::from));
         if rustix::process::geteuid().is_root() {
             let drop = ["--reuid=postgres", "--regid=postgres", "--init-groups"];
@@ -307,8 +313,8 @@ impl Cluster {
         Writers::start(&self.addresses())
     }
 
-    /// The same behind the rows that this node has: an older row of the same id would hide one that only another node
-    /// has, or lacks.
+    /// Starts writers whose IDs continue after the rows on node `k`. An older row with the same ID
+    /// would hide a row that only another node has or lacks.
     pub fn further_writers(&self, k: usize) -> Writers {
         let first = self.stored(k).last().map_or(1, |last| last + 1);
         Writers::start_at(&self.addresses(), first)
@@ -326,14 +332,15 @@ impl Cluster {
         self.nodes.iter().position(|node| node.name == name)
     }
 
-    /// The node that takes writes, as PostgreSQL itself says; `None` unless it is exactly one.
+    /// Returns the node whose PostgreSQL accepts writes, or `None` unless there is exactly one.
     pub fn writable(&self) -> Option<usize> {
         let mut found = self.numbers().into_iter().filter(|k| self.nodes[*k].takes_writes());
         found.next().filter(|_| found.next().is_none())
     }
 
-    /// The one node that takes writes. All are asked again where it does not answer, or another one takes over while they
-    /// are asked one after the other: the machine may be busy. [`Writers`] look for two at the same time.
+    /// Returns the only node that accepts writes. The machine may be busy, so all nodes are queried
+    /// again if the leader does not respond or changes between the queries. Detecting two
+    /// concurrent primaries is left to [`Writers`].
     #[track_caller]
     pub fn leader(&self) -> usize {
         self.wait_writable(60)
@@ -349,14 +356,15 @@ impl Cluster {
         found.expect("it was seen")
     }
 
-    /// Whom the leader streams to, as its PostgreSQL says.
+    /// Returns the nodes that stream from the leader, according to its PostgreSQL.
     pub fn streaming_from(&self, leader: usize) -> BTreeSet<usize> {
         let question = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
         let names = self.nodes[leader].column(question).unwrap_or_default();
         names.iter().flatten().filter_map(|name| self.number_of(name)).collect()
     }
 
-    /// Every node that runs streams from the one leader, and REST says the same.
+    /// Waits until every running node streams from a single leader and the REST API agrees. Returns
+    /// the leader.
     #[track_caller]
     pub fn wait_settled(&self, seconds: u64) -> usize {
         let mut leader = None;
@@ -367,12 +375,12 @@ impl Cluster {
         leader.expect("it was seen")
     }
 
-    /// The leader, if every node that runs streams from it, and REST says the same.
+    /// Returns the leader if every running node streams from it and the REST API agrees.
     pub fn settled(&self) -> Option<usize> {
         let running = || self.nodes.iter().filter(|n| n.child.is_some());
         let leader = self.writable()?;
         let all = self.streaming_from(leader).len() + 1 == running().count();
-        // The leader may still speak of what a node was before it was killed and started again.
+        // The leader may still report the state that a node had before it was killed and restarted.
         let answer = || running().all(|node| node.sql("SELECT 1").is_some());
         (all && self.rest_agrees(leader) && answer()).then_some(leader)
     }
@@ -392,13 +400,13 @@ impl Cluster {
 
     pub fn make_table(&self) {
         let statement = "CREATE TABLE IF NOT EXISTS acked (id bigint, node int)";
-        // A busy machine may not answer within the time of one question, and may change its leader.
+        // A busy machine may exceed the timeout of a single query, and the leader may change.
         wait_until("the table", 60, || {
             self.writable().is_some_and(|leader| self.nodes[leader].column(statement).is_some())
         });
     }
 
-    /// Ids that this node's PostgreSQL holds.
+    /// Returns the row IDs stored in this node's PostgreSQL.
     pub fn stored(&self, k: usize) -> BTreeSet<u64> {
         let rows = self.nodes[k].column("SELECT id FROM acked").unwrap_or_default();
         rows.iter().flatten().filter_map(|id| id.parse().ok()).collect()
@@ -412,7 +420,7 @@ impl Cluster {
         assert!(missing.is_empty(), "{} lost {} acknowledged rows: {missing:?}", k, missing.len());
     }
 
-    /// Every node that runs holds them, as soon as replication brought them.
+    /// Asserts that every node has the rows, allowing time for replication.
     #[track_caller]
     pub fn wait_holds_everywhere(&self, wanted: &BTreeSet<u64>) {
         for k in self.numbers() {
@@ -425,7 +433,7 @@ impl Cluster {
         }
     }
 
-    /// All nodes hold the same rows: nothing that only one of them had is left.
+    /// Waits until all nodes have the same rows, so that no row remains that only one node had.
     #[track_caller]
     pub fn wait_same_rows(&self) {
         wait_until("the same rows on all nodes", 60, || {
@@ -444,12 +452,12 @@ impl Cluster {
         self.nodes[k].sql("SELECT system_identifier FROM pg_control_system()")
     }
 
-    /// `surus ctl` on this node; exit code and both outputs.
+    /// Runs `surus ctl` on this node and returns the exit code and the combined stdout and stderr.
     pub fn ctl(&self, k: usize, words: &[&str]) -> (i32, String) {
         self.run_surus(&["ctl", "-c"], k, words)
     }
 
-    /// Another command of `surus` that takes this node's file last.
+    /// Runs another `surus` command, with this node's configuration file as the last argument.
     pub fn surus(&self, before: &[&str], k: usize) -> (i32, String) {
         self.run_surus(before, k, &[])
     }

@@ -1,9 +1,9 @@
-//! Short questions to a node's REST interface.
+//! Short requests to a node's REST API.
 use std::time::Duration;
 
 use serde_json::Value;
 
-/// Status and body; `None` when nobody answers in time.
+/// Returns the status and body, or `None` if there is no response in time.
 pub fn get(at: &str, path: &str) -> Option<(u16, String)> {
     ask(agent(Duration::from_secs(20)).get(format!("http://{at}{path}")).call())
 }
@@ -35,7 +35,7 @@ fn agent(limit: Duration) -> ureq::Agent {
     config.new_agent()
 }
 
-/// A client that keeps its connection for the next question.
+/// Returns a client that keeps its connection open for the next request.
 pub fn steady_agent() -> ureq::Agent {
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(Duration::from_secs(30)))

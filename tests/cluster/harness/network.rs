@@ -1,8 +1,8 @@
-//! Every node in a network namespace of its own, on one bridge with this test.
+//! Runs every node in a separate network namespace, on one bridge shared with the test process.
 //!
-//! A direction is cut without a packet filter: the sender is told a hardware address for the receiver
-//! that nobody has, so its packets vanish in silence, as they do in a broken network. The test
-//! reaches every node throughout, so it sees on both sides who takes writes.
+//! One direction is partitioned without a packet filter: the sender gets an unused hardware address
+//! for the receiver, so its packets are silently dropped, as in a broken network. The test can
+//! reach every node at all times, so it observes which nodes accept writes on both sides.
 use std::process::Command;
 
 use serde_json::json;
@@ -14,13 +14,13 @@ const NOBODY: &str = "02:00:5e:00:53:ff";
 
 pub struct Network {
     tag: String,
-    /// The first three numbers of every address.
+    /// The first three octets of every address.
     net: String,
     nodes: usize,
 }
 
 impl Network {
-    /// Says so and answers `None` where namespaces cannot be made.
+    /// Creates the network. Prints a notice and returns `None` if namespaces cannot be created.
     pub fn make(nodes: usize) -> Option<Network> {
         let pid = std::process::id();
         let net = format!("10.{}.{}", 100 + pid / 250 % 100, pid % 250);
@@ -78,7 +78,7 @@ impl Network {
         format!("{}.{}", self.net, k + 1)
     }
 
-    /// What `from` sends to `to` is lost.
+    /// Drops the packets that `from` sends to `to`.
     pub fn cut(&self, from: usize, to: usize) {
         let (space, host) = (self.space(from), self.host(to));
         let words =
@@ -93,18 +93,18 @@ impl Network {
         }
     }
 
-    /// What `from` sends to `to` arrives again.
+    /// Restores the delivery of packets from `from` to `to`.
     pub fn mend(&self, from: usize, to: usize) {
         ip(&format!("-n {} neigh del {} dev eth0", self.space(from), self.host(to))).ok();
     }
 
-    /// What `from` sends to this TCP port is lost, whichever process listens there.
+    /// Drops the packets that `from` sends to this TCP port, whichever process listens on it.
     pub fn shut_port(&self, from: usize, port: u16) {
         let words = format!("-n {} rule add ipproto tcp dport {port} blackhole", self.space(from));
         ip(&words).expect("the network was made");
     }
 
-    /// What `from` sends to this port arrives again.
+    /// Restores the delivery of packets from `from` to this port.
     pub fn open_port(&self, from: usize, port: u16) {
         ip(&format!("-n {} rule del ipproto tcp dport {port} blackhole", self.space(from))).ok();
     }
@@ -115,8 +115,8 @@ impl Network {
         }
     }
 
-    /// A cluster with a node in every namespace; nothing runs yet. Its nodes take orders of this test, which comes from
-    /// the address of no member.
+    /// Plans a cluster with one node in each namespace, without starting anything. The nodes accept
+    /// REST requests from the test process, whose address belongs to no member.
     pub fn plan(&self, spec: Spec) -> Option<Cluster> {
         let hosts = (0..self.nodes).map(|k| self.host(k)).collect();
         let cluster = Cluster::plan_at(spec, hosts, |k| {

@@ -1,4 +1,4 @@
-//! One node of a test: its files, its processes, and questions to it.
+//! One node of a test cluster: its files, its processes, and helpers to query it.
 use std::fs;
 use std::path::PathBuf;
 use std::process::Child;
@@ -11,12 +11,12 @@ use super::cluster::wait_until;
 use super::sql::Sql;
 use super::{http, process};
 
-/// Timeout of a query that a healthy node answers at once: the machine may be busy.
+/// Timeout of a query that a healthy node answers immediately. It allows for a busy machine.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Timeout of a query that is repeated, and that frozen nodes get as well.
+/// Timeout of a repeated query that is also sent to frozen nodes.
 const GLANCE_MAX: Duration = Duration::from_secs(2);
 
-/// Where a node is reached.
+/// The host and ports of a node.
 #[derive(Clone, Debug)]
 pub struct Address {
     pub host: String,
@@ -29,16 +29,16 @@ pub struct Node {
     pub name: String,
     pub at: Address,
     pub dir: PathBuf,
-    /// Words before the daemon's own: to change the network namespace.
+    /// Arguments that precede the daemon's command line, used to enter a network namespace.
     pub prefix: Vec<String>,
-    /// Its daemon's.
+    /// The path of the daemon's binary.
     pub program: PathBuf,
-    /// The daemon, from its start until it was seen to end.
+    /// The daemon process, from its start until its exit has been observed.
     pub child: Option<Child>,
 }
 
 impl Node {
-    /// The one that is tested.
+    /// Returns the path of the binary under test.
     pub fn program() -> PathBuf {
         PathBuf::from(env!("CARGO_BIN_EXE_surus"))
     }
@@ -63,7 +63,7 @@ impl Node {
         String::from_utf8_lossy(&fs::read(self.log()).unwrap_or_default()).into_owned()
     }
 
-    /// How often the daemons of this node have written this.
+    /// Returns how often `text` appears in this node's log file, across all daemon runs.
     pub fn said(&self, text: &str) -> usize {
         self.log_text().matches(text).count()
     }
@@ -91,7 +91,7 @@ impl Node {
         self.column(statement)?.into_iter().next().flatten()
     }
 
-    /// True if PostgreSQL answers within `GLANCE_MAX` that it is no standby.
+    /// Returns true if PostgreSQL reports within `PROBE_TIMEOUT` that it is not in recovery.
     pub fn takes_writes(&self) -> bool {
         let session = Sql::connect(&self.at.host, self.at.postgresql, GLANCE_MAX);
         let recovers = session.and_then(|session| session.value("SELECT pg_is_in_recovery()"));
@@ -117,19 +117,19 @@ impl Node {
         process::signal(self.daemon(), signal);
     }
 
-    /// Kills the daemon alone; PostgreSQL and the guard go on.
+    /// Kills only the daemon. PostgreSQL and the guard keep running.
     pub fn kill_daemon(&mut self) {
         self.signal(Signal::KILL);
         self.reap();
     }
 
-    /// Kills whatever belongs to this node, as a power failure would.
+    /// Kills all processes of this node, as a power failure would.
     pub fn kill(&mut self) {
         process::kill_all(&self.dir);
         self.reap();
     }
 
-    /// Removes all that is in the data directory.
+    /// Removes the contents of the data directory.
     pub fn wipe_data(&self) {
         for entry in fs::read_dir(self.data()).expect("it is there").flatten() {
             let path = entry.path();
@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    /// Asks the daemon to stop, and waits; its exit code.
+    /// Sends SIGTERM to the daemon, waits for it to exit, and returns its exit code.
     #[track_caller]
     pub fn stop(&mut self, seconds: u64) -> Option<i32> {
         self.signal(Signal::TERM);

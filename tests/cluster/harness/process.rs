@@ -1,12 +1,12 @@
-//! Processes, found by the directory they belong to and ended by their number.
+//! Finds processes by the directory that they belong to, and kills them by PID.
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Every process that names `dir` as its working directory, in its arguments or its environment.
-/// A trailing slash keeps `n1` apart from `n10`.
+/// Returns every process that has `dir` in its working directory, arguments or environment. A
+/// trailing slash distinguishes `n1` from `n10`.
 pub fn of(dir: &Path) -> Vec<i32> {
     let wanted = format!("{}/", dir.display());
     let own = std::process::id() as i32;
@@ -28,20 +28,21 @@ fn belongs(pid: i32, wanted: &str) -> bool {
         || names(&format!("/proc/{pid}/environ"))
 }
 
-/// The process's title or arguments, with blanks between them.
+/// Returns the process's title or its space-separated arguments.
 pub fn title(pid: i32) -> String {
     let bytes = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     String::from_utf8_lossy(&bytes).replace('\0', " ")
 }
 
-/// What a daemon that has stopped left running. Its last look at the disk may still wait for an answer: `dd` changes
-/// nothing that counts, and ends with that.
+/// Returns the processes that a stopped daemon left running. The `dd` of its last disk probe is
+/// ignored: it may still be waiting for the disk, changes nothing important, and exits once the
+/// disk responds.
 pub fn left_by_daemon(dir: &Path) -> Vec<i32> {
     let counts = |title: &str| !title.is_empty() && !title.starts_with("dd if=/dev/zero ");
     of(dir).into_iter().filter(|pid| counts(&title(*pid))).collect()
 }
 
-/// The postmaster's number, as its own file says, if that process lives in that directory.
+/// Returns the PID in postmaster.pid, if that process is running in `data_dir`.
 pub fn postmaster(data_dir: &Path) -> Option<i32> {
     let text = fs::read_to_string(data_dir.join("postmaster.pid")).ok()?;
     let pid = text.lines().next()?.trim().parse().ok()?;
@@ -54,7 +55,7 @@ pub fn signal(pid: i32, signal: Signal) {
     }
 }
 
-/// Kills all that belong to `dir` until none is left.
+/// Kills the processes that belong to `dir` until none is left.
 pub fn kill_all(dir: &Path) {
     let began = Instant::now();
     loop {

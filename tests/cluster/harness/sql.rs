@@ -1,4 +1,4 @@
-//! One connection to one server, from an ordinary thread, with a bound on every step.
+//! A blocking connection to one server, with a timeout on every step.
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
@@ -13,10 +13,10 @@ pub struct Sql {
     limit: Duration,
 }
 
-/// Why a statement was not done.
+/// The reason why a statement failed.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// SQLSTATE, if the server answered.
+    /// The SQLSTATE, if the server responded.
     pub code: Option<String>,
     pub text: String,
 }
@@ -37,12 +37,12 @@ impl Sql {
         Ok(Sql { runtime, client, limit })
     }
 
-    /// The first column of the first row.
+    /// Returns the first column of the first row.
     pub fn value(&self, statement: &str) -> Result<Option<String>, Refusal> {
         Ok(self.column(statement)?.into_iter().next().flatten())
     }
 
-    /// The first column of every row.
+    /// Returns the first column of every row.
     pub fn column(&self, statement: &str) -> Result<Vec<Option<String>>, Refusal> {
         let asking = self.client.simple_query(statement);
         let rows = self

@@ -1,10 +1,12 @@
-//! Disks for the Raft log and the journal that a test may freeze, and for whole nodes, whose power it may cut.
+//! Loop devices for tests: freezable disks for the Raft log and journal, and disks for entire nodes
+//! whose power can be cut.
 use std::os::unix::fs::symlink;
 
 use super::cluster::Cluster;
 use crate::disk::{Loop, make_image, or_skipped, own_mounts, run, text};
 
-/// A disk of its own for the state directory of every node; `None` where there are no loop devices.
+/// Mounts a separate disk on the state directory of every node. Returns `None` if loop devices are
+/// unavailable.
 pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| {
         let image = cluster.nodes[k].dir.join("disk");
@@ -17,15 +19,17 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     or_skipped(disks, "no disk can be frozen here")
 }
 
-/// A disk of its own below the whole directory of every node, without the log, which is for people; `None` where there
-/// are no loop devices. Nothing may run yet.
+/// Mounts a separate disk on the entire directory of every node, except for the log file, which
+/// must stay readable for debugging. Returns `None` if loop devices are unavailable. No node may be
+/// running yet.
 pub fn node_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| attach_below(cluster, k);
     let disks = own_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());
     or_skipped(disks, "no power can be cut here")
 }
 
-/// The node's files are on the disk then, and below its mount as before: there the log is found when the disk is gone.
+/// Copies the node's files to the disk. The originals remain under the mount point, so the log file
+/// can be found after the disk is detached.
 fn attach_below(cluster: &Cluster, k: usize) -> Result<Loop, String> {
     let home = &cluster.nodes[k].dir;
     let [image, files, log] = ["disk", "files", "log"].map(|end| home.with_extension(end));

@@ -1,7 +1,8 @@
-//! A writer per node that tries all the time, and remembers what was acknowledged and when.
+//! One writer per node, which writes continuously and records which writes were acknowledged and
+//! when.
 //!
-//! They are the proof of both promises: what was acknowledged must be there later, and no two
-//! nodes may acknowledge writes in the same span of time.
+//! The records verify both promises: acknowledged writes must still exist later, and no two nodes
+//! may acknowledge writes during the same period.
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -13,12 +14,12 @@ use super::sql::{Refusal, Sql};
 
 const PAUSE: Duration = Duration::from_millis(10);
 const LIMIT: Duration = Duration::from_millis(1500);
-/// The same of writers of which no write may fail: a busy machine answers late.
+/// The timeout for writers whose writes must all succeed, because a busy machine responds slowly.
 const PATIENT_LIMIT: Duration = Duration::from_secs(60);
-/// A pause between two acknowledged writes of one node that ends its span.
+/// A gap between two acknowledged writes of one node that ends its span.
 const GAP: Duration = Duration::from_millis(500);
 
-/// One attempt; `sent` and the answer's time are of CLOCK_MONOTONIC.
+/// One write attempt. `sent` and `answered` use CLOCK_MONOTONIC.
 #[derive(Clone, Debug)]
 pub struct Attempt {
     pub id: u64,
@@ -45,14 +46,14 @@ impl Writers {
         Writers::start_at(nodes, 1)
     }
 
-    /// Starts writers whose ids begin with `first`: behind those of other writers of the same
-    /// table.
+    /// Starts writers whose IDs start at `first`, so that they follow the IDs of earlier writers of
+    /// the same table.
     pub fn start_at(nodes: &[Address], first: u64) -> Writers {
         Writers::start_with(nodes, first, LIMIT)
     }
 
-    /// Starts writers that wait for their answers: what fails was refused, or its server has ended. No server may be
-    /// frozen meanwhile.
+    /// Starts writers with a long timeout, so that a failure means that the write was rejected or
+    /// the server exited. No server may be frozen while they run.
     pub fn patient(nodes: &[Address]) -> Writers {
         Writers::start_with(nodes, 1, PATIENT_LIMIT)
     }
@@ -73,7 +74,7 @@ impl Writers {
         self.log.lock().expect("no writer panics").clone()
     }
 
-    /// Ids acknowledged so far.
+    /// Returns the IDs acknowledged so far.
     pub fn acked(&self) -> BTreeSet<u64> {
         self.log().iter().filter(|a| a.refused.is_none()).map(|a| a.id).collect()
     }
@@ -82,13 +83,13 @@ impl Writers {
         self.log().iter().filter(|a| a.refused.is_none() && a.sent > since).count()
     }
 
-    /// Attempts on this node since then that failed, for whatever reason.
+    /// Returns the attempts on this node after `since` that failed for any reason.
     pub fn failures(&self, node: usize, since: Instant) -> Vec<Attempt> {
         let failed = |a: &Attempt| a.node == node && a.answered > since && a.refused.is_some();
         self.log().into_iter().filter(failed).collect()
     }
 
-    /// Ends the writers and says what they have seen.
+    /// Stops the writers and returns their log.
     pub fn stop(mut self) -> Seen {
         self.end();
         Seen { log: self.log() }
@@ -108,7 +109,7 @@ impl Drop for Writers {
     }
 }
 
-/// Writes to this node until `stop`, and waits for each answer for `limit`.
+/// Writes to this node until `stop` is set, waiting up to `limit` for each response.
 fn write(
     (node, at, limit): (usize, &Address, Duration),
     stop: &AtomicBool,
@@ -143,12 +144,13 @@ fn attempt(
     sql.value(&format!("INSERT INTO acked (id, node) VALUES ({id}, {node})")).map(|_| ())
 }
 
-/// What the writers have seen, when they are done.
+/// The attempts of the writers after they have stopped.
 pub struct Seen {
     pub log: Vec<Attempt>,
 }
 
-/// A time in which one node certainly could commit: from the first answer to the last question.
+/// A period in which one node was certainly able to commit, from the first response to the last
+/// request.
 struct Span {
     node: usize,
     from: Instant,
@@ -161,19 +163,19 @@ impl Seen {
         self.log.iter().filter(|a| a.refused.is_none()).map(|a| a.id).collect()
     }
 
-    /// Ids that were acknowledged before then.
+    /// Returns the IDs that were acknowledged before `before`.
     pub fn acked_before(&self, before: Instant) -> BTreeSet<u64> {
         let early = |a: &&Attempt| a.refused.is_none() && a.answered < before;
         self.log.iter().filter(early).map(|a| a.id).collect()
     }
 
-    /// Nodes that acknowledged anything after `since`.
+    /// Returns the nodes that acknowledged any write after `since`.
     pub fn nodes_since(&self, since: Instant) -> BTreeSet<usize> {
         let acked = self.log.iter().filter(|a| a.refused.is_none() && a.sent > since);
         acked.map(|a| a.node).collect()
     }
 
-    /// The longest time between two acknowledged writes, whoever answered.
+    /// Returns the longest time between two acknowledged writes on any nodes.
     pub fn longest_gap(&self) -> Duration {
         let mut times: Vec<Instant> =
             self.log.iter().filter(|a| a.refused.is_none()).map(|a| a.answered).collect();
@@ -181,7 +183,7 @@ impl Seen {
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    /// For how long two nodes certainly could commit at the same time, in milliseconds.
+    /// Returns how long two nodes were certainly able to commit concurrently, in milliseconds.
     pub fn overlap_ms(&self) -> u128 {
         let spans = self.spans();
         let mut worst = 0;
@@ -224,7 +226,7 @@ impl Seen {
     }
 }
 
-/// A whole write of `one` lies within the span of `other`.
+/// Returns true if a complete write of `one` falls within the span of `other`.
 fn intrudes(one: &Span, other: &Span) -> bool {
     one.writes.iter().any(|w| w.sent > other.from && w.answered < other.to)
 }

@@ -1,4 +1,4 @@
-//! The addresses of a node change.
+//! Tests changes to a node's addresses.
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -8,7 +8,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::ports::free_ports;
 
-/// Each file has the IP address of its own node, and host names for the others.
+/// Each configuration file has an IP address for the local node and host names for the other nodes.
 #[test]
 fn nodes_that_others_name_otherwise_found_a_cluster() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
@@ -21,14 +21,16 @@ fn nodes_that_others_name_otherwise_found_a_cluster() {
     cluster.wait_settled(60);
 }
 
-/// Writes another Raft address into the file of a node that does not run; the address.
+/// Writes a new Raft address into the configuration file of a stopped node, and returns the
+/// address.
 fn move_node(cluster: &Cluster, k: usize) -> String {
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     cluster.edit(k, &json!({"raft": {"self_addr": address}}));
     address
 }
 
-/// It comes back by itself; nothing is done on the other nodes, whose files name the old address.
+/// The node rejoins without any action on the other nodes, whose configuration files still contain
+/// the old address.
 /// Spec: CON-2, CON-10.
 #[test]
 fn a_node_with_another_raft_address_comes_back_by_itself() {
@@ -44,7 +46,7 @@ fn a_node_with_another_raft_address_comes_back_by_itself() {
     assert_eq!(cluster.wait_settled(40), leader, "the leader stays");
 }
 
-/// The third node is lost: without the moved one there is no majority that could put its address into the log.
+/// The third node is lost, so without the moved node there is no quorum to commit its new address.
 /// Spec: CON-10.
 #[test]
 fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
@@ -60,8 +62,8 @@ fn a_node_that_moves_while_another_is_lost_is_found_by_order() {
     cluster.wait_writable(60);
 }
 
-/// The old name still resolves to the node, and stands in the files of the others: they dial it
-/// there until the log has the new one.
+/// The old name still resolves to the node and remains in the other nodes' configuration files.
+/// They use it until the new name is committed.
 /// Spec: CON-2, CON-10.
 #[test]
 fn a_renamed_host_whose_old_name_still_works_comes_back() {
@@ -79,7 +81,7 @@ fn a_renamed_host_whose_old_name_still_works_comes_back() {
     assert_eq!(cluster.wait_settled(60), leader, "the leader stays");
 }
 
-/// A reload sent the standbys to the new port at once, which opens only with a restart.
+/// The new port opens only after a restart, so a reload must not redirect the standbys to it.
 #[test]
 fn standbys_follow_to_another_port_once_it_is_open() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };

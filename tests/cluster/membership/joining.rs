@@ -1,4 +1,4 @@
-//! A node joins a running cluster by a token, without the password that the others have.
+//! Tests joining a running cluster with a token instead of the shared password.
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
@@ -35,7 +35,7 @@ fn a_token_lets_one_node_in_and_no_second_one() {
     assert!(!cluster.ctl(leader, &["members"]).1.contains(&name), "it is a member");
     cluster.nodes[3].kill();
 
-    // The members know each other by their keys, whatever is in their files.
+    // Members authenticate each other by their keys, regardless of their configuration files.
     cluster.nodes[2].kill();
     cluster.start(2);
     cluster.wait_settled(40);
@@ -43,8 +43,8 @@ fn a_token_lets_one_node_in_and_no_second_one() {
     wait_until("its vote", 30, votes);
 }
 
-/// The new node's file needs nothing but the token that `members add` prints; the node has no vote
-/// until that of a lost member is free.
+/// The new node's configuration needs only the token that `members add` prints. The node gets a
+/// vote only when it replaces a lost member.
 /// Spec: CON-8, CON-9.
 #[test]
 fn an_added_learner_takes_the_place_of_a_lost_voter() {

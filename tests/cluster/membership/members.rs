@@ -1,4 +1,5 @@
-//! A node is lost for good: what the documents say to do leads to a cluster that bears the next failure.
+//! Tests the permanent loss of a node. The documented procedure must restore a cluster that
+//! tolerates the next failure.
 use std::fs;
 
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ fn members(cluster: &Cluster, k: usize) -> Value {
 }
 
 /// Spec: CL-6, CON-1, CON-5, CON-6, SEC-36.
-/// n3 dies for good, n4 comes, n3 is removed, n2 dies: the primary goes on.
+/// n3 is lost permanently, n4 joins, n3 is removed, and n2 dies. The primary keeps running.
 #[test]
 fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
     let login = json!({"restapi": {"authentication": {"username": "op", "password": "op-geheim"}}});
@@ -75,7 +76,8 @@ fn a_lost_node_is_replaced_and_removed_and_the_next_failure_is_borne() {
     returns_by_the_book(&mut cluster, lost, leader);
 }
 
-/// The removed node starts again with its old state: both sides say what to do, and that helps.
+/// Restarts the removed node with its old state. Both sides must log the remedy, and following it
+/// must let the node rejoin.
 fn returns_by_the_book(cluster: &mut Cluster, lost: usize, leader: usize) {
     cluster.start(lost);
     let sentence = "was removed from the cluster: move its raft.data_dir aside";
@@ -96,8 +98,9 @@ fn raft_addr(cluster: &Cluster, k: usize) -> String {
     format!("{}:{}", at.host, at.raft)
 }
 
-/// P3. The advice depends on what the others say, and followed on two of three it founds no second
-/// cluster: the third, which still knows everything, is recovered, and the two join.
+/// P3. The advice depends on the other nodes' responses. Following it on two of three nodes must
+/// not form a second cluster: the third node, which still has the full state, is recovered, and the
+/// two join it.
 #[test]
 fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {
@@ -111,7 +114,8 @@ fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
     fs::remove_file(cluster.nodes[one].state().join("log/acknowledged")).expect("it is there");
     cluster.start(one);
     assert_eq!(cluster.nodes[one].wait_exit(30), Some(1));
-    // The nodes of this test share an address, and the others' REST ports stand in no file of its own.
+    // The nodes of this test share one address, and this node's configuration does not contain the
+    // other nodes' REST ports.
     assert!(cluster.nodes[one].said("no other node answers at http://127.0.0.1") > 0);
     [leader, two].into_iter().for_each(|k| cluster.nodes[k].kill());
     cluster.start(one);
@@ -138,8 +142,9 @@ fn state_moved_aside_on_two_of_three_founds_no_second_cluster() {
     assert_eq!(cluster.stored(one).len(), 1);
 }
 
-/// P3. Two of three are made anew with another password: the third answers, lets neither in, and
-/// may hold the cluster, as it does here. The two were a majority of the configured nodes.
+/// P3. Two of three nodes are recreated with a different password. The third is reachable, rejects
+/// both, and may hold the cluster, as it does here. The two must not form a cluster although they
+/// are a majority of the configured nodes.
 #[test]
 fn two_of_three_that_the_third_refuses_found_no_second_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {

@@ -1,4 +1,4 @@
-//! `surus recover`: a majority that is lost for ever, with real daemons.
+//! Tests `surus recover` after the permanent loss of a quorum, with real daemons.
 use std::process::Command;
 
 use serde_json::json;
@@ -54,7 +54,8 @@ fn two_of_three_are_lost_for_ever() {
     assert_eq!(cluster.nodes[survivor].sql("SELECT one FROM kept").as_deref(), Some("1"));
     assert_eq!(cluster.system_identifier(survivor), sysid);
 
-    // Those that kept their raft directories would be a majority of their own: both end, and are told what to do.
+    // The nodes that kept their Raft directories would form a separate quorum. Both must exit and
+    // log the remedy.
     cluster.start(lost);
     cluster.start(other);
     for k in [lost, other] {
@@ -74,7 +75,7 @@ fn two_of_three_are_lost_for_ever() {
     });
     assert_eq!(cluster.nodes[other].sql("SELECT one FROM kept").as_deref(), Some("1"));
 
-    // The new majority is one: it does without the node that was recovered.
+    // The new quorum is real: it works without the recovered node.
     cluster.nodes[survivor].kill();
     let next = cluster.wait_writable(30);
     assert_ne!(next, survivor);

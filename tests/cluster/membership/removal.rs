@@ -1,4 +1,4 @@
-//! A cluster that is given up: its state goes, its PostgreSQL stays.
+//! Tests removing a cluster: its state is removed and its PostgreSQL keeps running.
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -7,7 +7,8 @@ use serde_json::json;
 use crate::admin::single_node::{alone, leads};
 use crate::harness::cluster::{Cluster, wait_until};
 
-/// `surus ctl remove` with these answers; exit code and both outputs.
+/// Runs `surus ctl remove` with `answers` as input. Returns the exit code and the combined stdout
+/// and stderr.
 fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_surus"))
         .args(["ctl", "-c"])
@@ -18,7 +19,7 @@ fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("it runs");
-    // One that refuses reads no answers.
+    // Ignore write errors, because a command that refuses does not read its input.
     child.stdin.take().expect("a pipe").write_all(answers.as_bytes()).ok();
     let output = child.wait_with_output().expect("it ends");
     let text = [output.stdout, output.stderr].concat();

@@ -1,4 +1,5 @@
-//! `surus snapshot`: every raft directory is lost, and the cluster goes on with the state that was saved.
+//! Tests `surus snapshot`: after every Raft directory is lost, the cluster continues from the saved
+//! state.
 use std::process::Command;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
@@ -50,7 +51,8 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
     });
 
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    // One keeps its directory: it is of the old cluster, and has no part in the new one.
+    // One node keeps its Raft directory. It belongs to the old cluster and must not take part in
+    // the new one.
     for k in [first, others[0]] {
         std::fs::remove_dir_all(cluster.nodes[k].state()).expect("its daemon has ended");
     }
@@ -82,7 +84,7 @@ fn a_cluster_without_any_raft_directory_begins_again_with_its_saved_state() {
     assert_eq!(cluster.leader(), first);
 }
 
-/// The other nodes were taken for lost, and are a majority with a leader of their own.
+/// The other nodes were presumed lost, but they form a quorum with a separate leader.
 /// Spec: CON-14.
 #[test]
 fn the_old_majority_ends_when_it_meets_the_restored_cluster() {

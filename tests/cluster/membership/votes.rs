@@ -1,4 +1,4 @@
-//! Votes and the arbiter's place are changed by the operator while the cluster takes writes.
+//! Tests operator changes to votes and to the arbiter while the cluster accepts writes.
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 #[track_caller]
@@ -6,8 +6,8 @@ fn done(cluster: &Cluster, k: usize, words: &[&str]) {
     wait_said(cluster, k, words, (0, ""));
 }
 
-/// Waits until this command ends with that code and prints that text: a change reaches the members
-/// one after the other.
+/// Retries this command until it exits with `code` and prints `wanted`, because a change reaches
+/// the members one at a time.
 #[track_caller]
 fn wait_said(cluster: &Cluster, k: usize, words: &[&str], (code, wanted): (i32, &str)) {
     wait_until(&format!("{words:?} to say `{wanted}`"), 60, || {

@@ -1,4 +1,4 @@
-//! Data and servers that were there before Surus.
+//! Tests the adoption of data directories and servers that existed before Surus.
 use std::fs;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 
-/// A cluster of somebody's own on the node's address, not running yet.
+/// Creates an unmanaged database cluster at the node's address, without starting it.
 pub fn settle_in(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
     fs::remove_dir(node.data()).expect("it is empty");
@@ -28,7 +28,7 @@ fn configure(cluster: &Cluster, k: usize, more: &str) {
     fs::write(conf, text + more).expect("it can be written");
 }
 
-/// A standby of node 0's primary, made and started by hand.
+/// Manually creates and starts a standby of node 0's primary.
 fn copy_of_the_primary(cluster: &Cluster, k: usize) {
     let node = &cluster.nodes[k];
     fs::remove_dir(node.data()).expect("it is empty");
@@ -45,9 +45,9 @@ fn pg_ctl(cluster: &Cluster, k: usize, what: &[&str]) {
     tool("pg_ctl", &[&["-D", &data, "-l", &log, "-w"], what].concat());
 }
 
-/// A running primary is joined as it runs: no restart, no initdb, no post_bootstrap; its data and
-/// its identity become the cluster's. A cached configuration of another program is not read.
-/// Slots that nobody speaks for go after a while; those that the configuration names stay.
+/// A running primary is adopted without a restart, initdb or `post_bootstrap`. Its data and system
+/// identifier become the cluster's. Another program's cached configuration is not read. Unclaimed
+/// slots are dropped after a while, and slots named in the configuration are kept.
 /// Spec, I-13, D-1, D-2, D-3, P-4.
 #[test]
 fn a_running_primary_is_adopted_without_a_restart() {
@@ -97,7 +97,8 @@ fn a_running_primary_is_adopted_without_a_restart() {
     });
 }
 
-/// What an earlier cluster left in the data directory stops nothing, and what stood in Patroni's store is named.
+/// Files that an earlier Surus cluster left in the data directory do not cause a stop. The settings
+/// that were in Patroni's DCS are listed in the log.
 /// Spec: A-1.
 #[test]
 fn a_second_adoption_never_stops_the_primary() {
@@ -127,7 +128,8 @@ fn a_second_adoption_never_stops_the_primary() {
     assert!(node.said("patronictl show-config") > 0 && node.said("ttl, synchronous_mode") > 0);
 }
 
-/// Data that lies here stopped is adopted, and what stood in Patroni's store is named as well.
+/// A stopped data directory is adopted, and the settings that were in Patroni's DCS are also listed
+/// in the log.
 /// Spec: A-1.
 #[test]
 fn stopped_data_is_adopted_with_a_warning() {
@@ -146,8 +148,8 @@ fn stopped_data_is_adopted_with_a_warning() {
     assert_eq!(cluster.nodes[0].said("patronictl show-config"), 1, "it is its own now");
 }
 
-/// Three daemons that are brought to a running cluster one after the other: while nobody can decide yet,
-/// its primary and its standby go on, also over a restart of the daemons, and after it.
+/// Three daemons are introduced to a running cluster one at a time. Its primary and standby keep
+/// running while there is no quorum, across a daemon restart, and after the adoption.
 /// Spec: A-1.
 #[test]
 fn a_running_cluster_goes_on_until_a_majority_adopts_it_and_after_it() {
@@ -175,7 +177,7 @@ fn a_running_cluster_goes_on_until_a_majority_adopts_it_and_after_it() {
     assert_eq!(pids(&cluster), first, "nobody was restarted");
 }
 
-/// Somebody's standby, running or not, is not made a primary: its own primary is somewhere.
+/// An unmanaged standby, running or not, is never promoted, because its primary exists elsewhere.
 /// Spec: I-14, EX-43.
 #[test]
 fn somebodys_standby_is_never_promoted() {
@@ -206,7 +208,7 @@ fn somebodys_standby_is_never_promoted() {
     assert!(!leads(&cluster) && data.join("standby.signal").exists());
 }
 
-/// What is no cluster and not empty either is left as it is, and said.
+/// A directory that is neither empty nor a valid database cluster is reported and left unchanged.
 /// Spec: E-3, EX-41, I-3.
 #[test]
 fn a_broken_directory_is_left_as_it_is() {
@@ -230,7 +232,8 @@ fn a_broken_directory_is_left_as_it_is() {
     assert!(!cluster.nodes[0].dir.join("data.failed").exists());
 }
 
-/// A watchdog that is required and missing: nothing that could write is begun, and why is said.
+/// If a required watchdog is missing, nothing that could accept writes is started, and the reason
+/// is reported.
 /// Spec: P-8, EX-34.
 #[test]
 fn without_the_required_watchdog_no_cluster_is_created() {

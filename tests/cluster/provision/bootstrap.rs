@@ -1,4 +1,4 @@
-//! A cluster that is restored, not created: real backups, real recovery, scripts that lie.
+//! Tests bootstrap by restore, with real backups, real recovery and misbehaving scripts.
 use std::fs;
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
 
-/// One node whose only method restores `origin`, with the section's further keys.
+/// Returns the spec of a single node whose only bootstrap method restores `origin`, and the path of
+/// its `post_bootstrap` script. `section` adds keys to the method's section.
 fn restoring(origin: &Origin, dir: &Path, more: &str, section: &Value) -> (Spec, String) {
     let command = origin.restore_script(dir, "restore", more);
     let psql = bin_dir().expect("found before").join("psql").display().to_string();
@@ -34,16 +35,16 @@ fn rows(cluster: &Cluster) -> Option<String> {
     cluster.nodes[0].sql("SELECT string_agg(x::text, ',' ORDER BY x) FROM t")
 }
 
-/// The configuration of a cluster that was managed, too: commits waited for a standby of its own. It ends when the test has
-/// seen it run.
+/// A script fragment that simulates the configuration of another managed cluster, whose commits
+/// waited for one of its standbys. It blocks until the test has observed it running.
 const OF_ANOTHER: &str = "until test -e $0.end; do sleep 0.1; done\n\
     mv $data/postgresql.conf $data/postgresql.base.conf\n\
     echo \"include 'postgresql.base.conf'\" > $data/postgresql.conf\n\
     echo \"synchronous_standby_names = 'gone'\" >> $data/postgresql.conf";
 
-/// Restored to a restore point: the argument words, the settings during recovery, the superuser's
-/// password, the order of roles and script, the usual settings afterwards, and nothing of the old
-/// cluster's cached configuration.
+/// Restores to a named restore point. Checks the method's arguments, the settings during recovery,
+/// the superuser's password, the order of role creation and `post_bootstrap`, and the final
+/// settings. The old cluster's cached configuration must be ignored.
 /// Spec: B-10, B-11, B-12, B-13, B-16, B-17, B-18, B-20, B-21, B-22, B-23, B-26, P-1, P-2, P-3.
 /// Spec: P-6, P-9, P-10, D-2, D-3, D-4, R-1, R-2, EX-28, EX-29, EX-31.
 #[test]
@@ -103,7 +104,8 @@ fn a_backup_is_restored_to_its_target() {
     what_it_does_not_know(&cluster);
 }
 
-/// Other roles keep their passwords; a slot of the old cluster's replicas holds no WAL for ever.
+/// Checks that other roles keep their passwords, and that a slot of the old cluster's replicas does
+/// not retain WAL forever.
 fn what_it_does_not_know(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let psql = bin_dir().expect("found before").join("psql").display().to_string();
@@ -117,8 +119,8 @@ fn what_it_does_not_know(cluster: &Cluster) {
     wait_until("the old slot to be dropped", 20, || slots().as_deref() == Some("0"));
 }
 
-/// Recovery that ends before its target is refused: said on every node, kept for a look, tried
-/// again later; the daemon stays up.
+/// A recovery that finishes before its target is rejected. The failure is reported on every node,
+/// the data is kept for inspection, and bootstrap is retried later. The daemon keeps running.
 /// Spec: X-1, X-2, X-3, EX-22, EX-24, EX-25, B-15.
 #[test]
 fn a_missed_target_is_no_cluster() {
@@ -154,9 +156,10 @@ fn a_missed_target_is_no_cluster() {
     assert!(lines(&born).is_empty(), "nothing ran on what is no cluster");
 }
 
-/// Paused at its target it waits for a person and says so; a daemon that dies, and a machine that
-/// dies, go on where they were: not past the target, and the script is not forgotten.
-/// Told to read its file again meanwhile, it leaves PostgreSQL's configuration as it is, and says so.
+/// A recovery that is paused at its target waits for an operator and reports this. After a daemon
+/// crash or a machine crash, bootstrap resumes without passing the target or skipping
+/// `post_bootstrap`. A reload during the pause leaves PostgreSQL's configuration unchanged and logs
+/// that.
 /// Spec: B-23, B-24, B-25, B-27, X-4, X-6, I-5, EX-30.
 #[test]
 fn a_pause_at_the_target_outlives_the_daemon_and_the_machine() {
@@ -215,14 +218,14 @@ fn reloads_nothing(cluster: &Cluster) {
     assert_ne!(node.sql("SHOW work_mem").as_deref(), Some("7MB"));
 }
 
-/// The method's own signal file and settings count, and extra words come without --scope and
-/// --datadir; the daemon is killed at each phase in turn.
+/// The signal file and settings written by the method are honored, and extra arguments are passed
+/// without `--scope` and `--datadir`. The daemon is killed in each phase in turn.
 /// Spec: B-11, B-17, B-21, B-27, X-4.
 #[test]
 fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_040) else { return };
-    // Long enough that its claim outlives so many deaths.
+    // Use a `ttl` long enough for the bootstrap claim to survive all the crashes.
     let Some(plan) = Cluster::plan(Spec { ttl_s: 20, ..alone(json!({})) }) else { return };
     let data = plan.nodes[0].data().display().to_string();
     let more = format!(
@@ -258,7 +261,8 @@ fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
             !cluster.nodes[0].is_running() || leads(&cluster)
         });
         if leads(&cluster) {
-            // Sealed just when it lost its claim to so many deaths: a whole cluster, adopted.
+            // The cluster was sealed just as the repeated crashes cost the node its claim. It is
+            // complete and was adopted.
             break;
         }
         cluster.nodes[0].wait_exit(1);
@@ -275,8 +279,8 @@ fn what_the_method_wrote_is_kept_and_every_phase_resumes() {
     assert!(!auto.expect("it is there").contains("recovery_target_name"));
 }
 
-/// The daemon comes back in time for its lease, but finds the server of each step dead, as its guard
-/// leaves it when the deadline passes just then: the step goes on, nothing is begun anew.
+/// At each step the daemon restarts in time to keep its lease but finds the server dead, as if the
+/// guard had just stopped it at the deadline. The step continues and nothing is repeated.
 /// Spec: B-27, X-4.
 #[test]
 fn a_step_whose_server_died_meanwhile_goes_on() {
@@ -311,7 +315,8 @@ fn a_step_whose_server_died_meanwhile_goes_on() {
     assert!(!cluster.nodes[0].dir.join("data.failed").exists());
 }
 
-/// Scripts that fail in every way, one after the other; then initdb, because it is named.
+/// Runs a series of scripts that each fail in a different way, followed by initdb, which is listed
+/// last.
 /// Spec: B-12, B-15, X-2, EX-22, EX-23.
 #[test]
 fn methods_that_lie_die_flood_hang_and_leave_children() {
@@ -320,7 +325,8 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
     let lies = script(dir.path(), "lies", "exit 0");
     let fails = script(dir.path(), "fails", "echo why it failed >&2; exit 3");
     let dies = script(dir.path(), "dies", "kill -9 $$");
-    // More than is kept, and no more than a debug build searches for secrets within method_timeout.
+    // Print more output than Surus keeps, but no more than a debug build can scan for secrets
+    // within `method_timeout`.
     let flood = "yes a flood of words | head -c 1100000; echo the last word >&2; exit 4";
     let floods = script(dir.path(), "floods", flood);
     let hangs = script(dir.path(), "hangs", "sleep 1000");
@@ -358,8 +364,8 @@ fn methods_that_lie_die_flood_hang_and_leave_children() {
     assert!(cluster.nodes[0].dir.join("data.failed").exists(), "what half a method left is kept");
 }
 
-/// A method finds the data directory as it was: absent where there was none, with the names that
-/// do not count where there were some.
+/// A method sees the data directory in its original state: absent if it did not exist, and with its
+/// ignored entries if it had any.
 /// Spec: B-14.
 #[test]
 fn a_method_finds_the_directory_as_it_was() {
@@ -376,7 +382,7 @@ fn a_method_finds_the_directory_as_it_was() {
         wait_until("the cluster", 60, || leads(&cluster));
         let mut said = lines(&looks);
         fs::remove_file(format!("{looks}.log")).expect("it was written");
-        said.remove(0); // its arguments
+        said.remove(0); // the script's arguments
         Some(said)
     };
     let absent = |data: &Path| fs::remove_dir(data).expect("it is empty");
@@ -393,7 +399,7 @@ fn a_method_finds_the_directory_as_it_was() {
     assert_eq!(said, [inode.get().to_string(), ".snapshot".into(), "lost+found".into()]);
 }
 
-/// Says what would run and does nothing.
+/// `surus bootstrap plan` prints what would run and changes nothing.
 #[test]
 fn a_plan_runs_nothing() {
     let dir = scripts();
@@ -426,7 +432,8 @@ fn a_plan_runs_nothing() {
     assert_eq!((left, cluster.nodes[0].state().exists()), (0, false));
 }
 
-/// Its guard was armed when it tried: it must let the replica live that this node becomes.
+/// The node's guard was armed during the failed attempt. It must not stop the replica that the node
+/// becomes.
 /// Spec: X-2.
 #[test]
 fn whoever_failed_to_create_the_cluster_becomes_a_replica() {

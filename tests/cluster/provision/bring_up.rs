@@ -1,4 +1,4 @@
-//! Three fresh nodes become a cluster.
+//! Tests that three new nodes form a cluster.
 use serde_json::{Value, json};
 
 use crate::admin::scripts::{lines, script, scripts};
@@ -20,7 +20,7 @@ fn three_fresh_nodes_become_a_cluster() {
     lists_every_member(&cluster, leader);
 }
 
-/// Health paths: 200 where the role is right, 503 elsewhere.
+/// Checks that each health endpoint returns 200 for the matching role and 503 otherwise.
 fn answers_by_role(cluster: &Cluster, k: usize, leads: bool) {
     let matrix = [
         ("/", leads),
@@ -41,7 +41,8 @@ fn answers_by_role(cluster: &Cluster, k: usize, leads: bool) {
         ("/quorum", false),
         ("/standby-leader", false),
     ];
-    // Each node answers by its own last look, and may know a moment later than the leader that it streams.
+    // Each node responds based on its last poll, so it may learn slightly later than the leader
+    // that it is streaming.
     for (path, healthy) in matrix {
         let wanted = if healthy { 200 } else { 503 };
         let what = format!("{path} of {} (leads: {leads}) to be {wanted}", cluster.nodes[k].name);
@@ -65,9 +66,10 @@ fn lists_every_member(cluster: &Cluster, leader: usize) {
     assert_eq!(roles.iter().filter(|role| **role == "Leader").count(), 1, "{said}");
 }
 
-/// Alone a node waits for the others. Two of three are a cluster, but neither may create its data:
-/// one is never to lead, and the other's file does not say how; that it has a method which needs no
-/// leader makes it no founder. They wait, and say why, until somebody comes who may.
+/// A single node waits for its partners. Two of three nodes form a Raft cluster, but neither may
+/// bootstrap: one is tagged `nofailover`, and the other has no `bootstrap` section. A replica
+/// method that needs no leader does not qualify the latter. Both report the reason and wait for an
+/// eligible node.
 /// Spec: EX-5, EX-6, EX-45, I-4.
 #[test]
 fn nobody_creates_who_may_not() {

@@ -1,4 +1,4 @@
-//! Another major version, by pg_upgrade: the steps of docs/operations.md.
+//! Tests a major version upgrade with pg_upgrade, following the steps in docs/operations.md.
 use std::fs;
 
 use serde_json::json;
@@ -7,9 +7,9 @@ use super::origin::{as_postgres, tool};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::sql::PASSWORD;
 
-/// The upgraded primary has another system identifier. Until the cluster's old state is put away it
-/// is left alone, and why is said; then it is adopted with all that was in it, nothing is created,
-/// and the replica is copied anew.
+/// The upgraded primary has a new system identifier. Until the cluster's old state is removed, the
+/// data is left untouched and the reason is reported. It is then adopted with all its contents,
+/// without initdb, and the replica is rebuilt.
 /// Spec: A-4, I-10.
 #[test]
 fn an_upgraded_primary_begins_the_cluster_anew() {
@@ -45,7 +45,7 @@ fn an_upgraded_primary_begins_the_cluster_anew() {
     assert_eq!(cluster.stored(replica).len(), 2);
 }
 
-/// pg_upgrade into a directory beside, which then takes the old one's place.
+/// Runs pg_upgrade into a sibling directory, which then replaces the old data directory.
 fn upgrade(cluster: &Cluster, k: usize) {
     let (dir, data) = (cluster.nodes[k].dir.clone(), cluster.nodes[k].data());
     let word = dir.join("word");
@@ -57,7 +57,7 @@ fn upgrade(cluster: &Cluster, k: usize) {
     let options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--data-checksums", "--no-sync"];
     tool("initdb", &[&["-D", &shown(&new), &pwfile][..], &options].concat());
     let bin = bin_dir().expect("found before");
-    // It writes where it stands.
+    // pg_upgrade writes files to its working directory.
     let script = format!(
         "cd {} && {}/pg_upgrade -U postgres -b {} -B {} -d {} -D {} -p {} -P {}",
         dir.display(),

@@ -1,5 +1,5 @@
-//! The cluster of long ago that others are restored from: a base backup, an archive, and what was
-//! written before and after the backup.
+//! A source cluster for restore tests, with a base backup, a WAL archive, and rows written before
+//! and after the backup.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,8 @@ use surus::host::os::account::Account;
 
 use crate::harness::cluster::bin_dir;
 
-/// Rows 1 (in the backup), 2 (before the restore point `here`) and 3 (after it).
+/// A source cluster with rows 1 (in the backup), 2 (before the restore point `here`) and 3 (after
+/// it).
 pub struct Origin {
     dir: tempfile::TempDir,
     pub port: u16,
@@ -27,7 +28,8 @@ fn run(program: &str, words: &[&str]) -> Output {
     output.expect("it runs")
 }
 
-/// Whether the tool is there; without it the test says so and passes, unless everything is required.
+/// Returns true if the tool is installed. Otherwise the test prints a notice and passes, unless the
+/// environment requires the tool.
 pub fn there(tool: &str) -> bool {
     let found = Command::new(tool).arg("--version").output().is_ok_and(|o| o.status.success())
         || Command::new(tool).arg("version").output().is_ok_and(|o| o.status.success());
@@ -40,12 +42,12 @@ pub fn there(tool: &str) -> bool {
     found
 }
 
-/// Whether a program that runs as PostgreSQL's user ends well.
+/// Runs a command as PostgreSQL's OS user and returns true if it succeeds.
 pub fn tried(program: &str, words: &[&str]) -> bool {
     run(program, words).status.success()
 }
 
-/// Runs a program as PostgreSQL's user; its standard output.
+/// Runs a command as PostgreSQL's OS user and returns its standard output.
 #[track_caller]
 pub fn as_postgres(program: &str, words: &[&str]) -> String {
     let output = run(program, words);
@@ -54,7 +56,7 @@ pub fn as_postgres(program: &str, words: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A program of PostgreSQL's.
+/// Runs one of the PostgreSQL binaries and returns its standard output.
 #[track_caller]
 pub fn tool(name: &str, words: &[&str]) -> String {
     let program = bin_dir().expect("found before").join(name);
@@ -62,12 +64,14 @@ pub fn tool(name: &str, words: &[&str]) -> String {
 }
 
 impl Origin {
-    /// `None`: no PostgreSQL here, the test is skipped.
+    /// Creates the source cluster. Returns `None` if PostgreSQL is not installed, in which case the
+    /// test is skipped.
     pub fn new(port: u16) -> Option<Origin> {
         Origin::archiving(port, "cp %p ARCHIVE/%f", "")
     }
 
-    /// With a configuration of its own, before its first start.
+    /// Creates the source cluster with a custom `archive_command` and extra settings, without
+    /// starting it.
     pub fn archiving(port: u16, archive_command: &str, conf: &str) -> Option<Origin> {
         bin_dir()?;
         let dir = tempfile::Builder::new().prefix("surus-origin-").tempdir().expect("a directory");
@@ -90,7 +94,8 @@ impl Origin {
             origin.path("tool").display()
         );
         fs::write(origin.data().join("postgresql.auto.conf"), own).expect("it can be written");
-        // A password that nobody tells the new cluster, and a cache of another cluster's settings.
+        // The source has a password that the new cluster does not know, and cached settings of
+        // another cluster.
         fs::write(origin.data().join("patroni.dynamic.json"), "{\"ttl\": 77}").expect("written");
         if let Some(account) = Account::for_data_dir(&origin.data()).expect("an account") {
             account.own(&origin.data().join("patroni.dynamic.json")).expect("chown");
@@ -110,7 +115,7 @@ impl Origin {
         self.path("archive")
     }
 
-    /// The base backup.
+    /// Returns the directory of the base backup.
     pub fn base(&self) -> PathBuf {
         self.path("base")
     }
@@ -133,7 +138,8 @@ impl Origin {
         tool("psql", &words).trim().to_owned()
     }
 
-    /// Lives its whole life: backup by `back_up`, rows, restore point, end.
+    /// Starts the server, takes a backup with `back_up`, writes the rows and the restore point, and
+    /// stops the server.
     pub fn live(&self, back_up: impl FnOnce(&Origin)) {
         self.start();
         self.sql("ALTER ROLE postgres PASSWORD 'of long ago'");
@@ -147,14 +153,15 @@ impl Origin {
         self.stop();
     }
 
-    /// With a base backup and an archive of plain files. The backup asks for passwords.
+    /// Creates a source cluster with a base backup and an archive of plain files. The backup
+    /// requires password authentication.
     pub fn plain(port: u16) -> Option<Origin> {
         let origin = Origin::new(port)?;
         origin.live(|origin| {
             let (base, port) = (origin.base().display().to_string(), origin.port.to_string());
             let words = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-c", "fast"];
             tool("pg_basebackup", &[&words[..], &["-D", &base, "--no-sync"]].concat());
-            // pg_basebackup leaves slots out; a snapshot of the disk would not.
+            // pg_basebackup omits slots, but a disk snapshot would include them.
             origin.sql("SELECT pg_create_physical_replication_slot('old', true)");
             let slot = |of: PathBuf| of.join("pg_replslot/old").display().to_string();
             as_postgres("cp", &["-R", "-p", &slot(origin.data()), &slot(origin.base())]);
@@ -168,7 +175,8 @@ impl Origin {
         Some(origin)
     }
 
-    /// A restore script in `dir` that notes its arguments, copies the backup, and goes on as told.
+    /// Writes a restore script to `dir` that records its arguments, copies the backup, and then
+    /// runs `more`. Returns its path.
     pub fn restore_script(&self, dir: &Path, name: &str, more: &str) -> String {
         let path = dir.join(name);
         let text = format!(

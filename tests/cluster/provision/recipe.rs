@@ -1,5 +1,5 @@
-//! The recipes of `docs/recipes`, run as they stand on the real tools; only paths, addresses and
-//! ports are put in the places where a reader would put his own.
+//! Runs the recipes in `docs/recipes` unchanged against the real tools. Only the paths, addresses
+//! and ports that a reader would adapt are substituted.
 use std::fs;
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use super::origin::{Origin, as_postgres, there, tried};
 use crate::admin::single_node::{alone, leads};
 use crate::harness::cluster::{Cluster, wait_until};
 
-/// A planned node whose file is the recipe.
+/// Returns a planned single-node cluster whose configuration file is the recipe.
 fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
     let cluster = Cluster::plan(alone(serde_json::json!({}))).expect("PostgreSQL is there");
     let node = &cluster.nodes[0];
@@ -31,7 +31,8 @@ fn cooked(recipe: &str, own: &[(&str, String)]) -> Cluster {
     cluster
 }
 
-/// The cluster of the recipe: at its target, on a timeline of its own, with its roles.
+/// Starts the recipe's cluster and asserts that it is at its recovery target, on a new timeline,
+/// and has its roles.
 #[track_caller]
 fn is_served(mut cluster: Cluster) {
     cluster.start(0);
@@ -100,7 +101,8 @@ fn a_cluster_begins_as_a_barman_backup() {
     let config = conf.display().to_string();
     let barman = |words: &[&str]| as_postgres("barman", &[&["-c", &config], words].concat());
     origin.live(|origin| {
-        // The first check makes its directories; it is content when a WAL file has come.
+        // The first check creates Barman's directories. The check passes once a WAL file has
+        // arrived.
         let check = || tried("barman", &["-c", &config, "check", "pg"]);
         check();
         origin.sql("SELECT pg_switch_wal()");

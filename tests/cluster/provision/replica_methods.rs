@@ -1,4 +1,4 @@
-//! Replicas by other means than pg_basebackup alone, and what is seen of a build.
+//! Tests replica creation with methods other than pg_basebackup, and how its progress is reported.
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -19,7 +19,8 @@ fn build(cluster: &Cluster, k: usize) -> Value {
     http::get_json(&cluster.nodes[k].rest(), "/replica-build").unwrap_or_default()
 }
 
-/// Stops in an orderly way, so that the other goes on, and comes back with nothing.
+/// Stops the node cleanly, so that the other node keeps running, and restarts it with an empty data
+/// directory.
 fn anew(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
     assert_eq!(cluster.nodes[k].stop(30), Some(0));
     cluster.nodes[k].wipe_data();
@@ -27,7 +28,7 @@ fn anew(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
     cluster.start(k);
 }
 
-/// Rebuilds the replica and waits, as the operator of the leader would.
+/// Reinitializes the replica and waits for completion, as an operator on the leader would.
 fn force(cluster: &Cluster, leader: usize, words: &[&str]) -> (i32, String) {
     let name = &cluster.nodes[cluster.others(leader)[0]].name;
     let all = [&["reinit", "e2e", name, "--force", "--wait"], words].concat();
@@ -51,7 +52,7 @@ fn methods_that_lie_or_fail_are_followed_by_the_next() {
     anew(&mut cluster, replica, |cluster| cluster.edit(replica, &file));
     seen_everywhere(&cluster, leader, replica);
     one_task_at_a_time(&cluster, leader, replica);
-    // Not like this, says the operator, but like that; and hears how it ended.
+    // The operator overrides the running build with another method and gets the result.
     let (code, said) = force(&cluster, leader, &["--from-leader"]);
     assert_eq!(code, 0, "{said}");
     assert!(said.contains(&format!("Reinitialize is completed on: {to}")), "{said}");
@@ -59,7 +60,7 @@ fn methods_that_lie_or_fail_are_followed_by_the_next() {
     asked_for_until_called_off(&mut cluster, leader, replica);
 }
 
-/// What is under way is seen everywhere, also from the other node.
+/// Checks that the build in progress is reported everywhere, including on the other node.
 fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
     let (to, from) = (&cluster.nodes[replica].name, &cluster.nodes[leader].name);
     wait_until("the slow method", 60, || build(cluster, replica)["build"]["method"] == "slow");
@@ -100,7 +101,8 @@ fn seen_everywhere(cluster: &Cluster, leader: usize, replica: usize) {
     );
 }
 
-/// Whoever asks for another task is refused; whoever insists is answered when the first has ended.
+/// Checks that another task is refused during a build, and that a forced request is answered only
+/// after the running build has stopped.
 fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
     let post = |path: &str, body: &str| {
         http::post(&cluster.nodes[replica].rest(), path, body).expect("an answer")
@@ -120,7 +122,8 @@ fn one_task_at_a_time(cluster: &Cluster, leader: usize, replica: usize) {
     assert_eq!(cluster.wait_settled(30), leader);
 }
 
-/// RI-4: it goes on with what was asked for, also in the next life of the daemon.
+/// RI-4: checks that the requested method is retried until it is canceled, even after a daemon
+/// restart.
 fn asked_for_until_called_off(cluster: &mut Cluster, leader: usize, replica: usize) {
     let (to, from) = (cluster.nodes[replica].name.clone(), cluster.nodes[leader].name.clone());
     let (code, said) = force(cluster, leader, &["--method", "liar"]);
@@ -149,7 +152,7 @@ fn asked_for_until_called_off(cluster: &mut Cluster, leader: usize, replica: usi
     cluster.wait_settled(30);
 }
 
-/// It was thrown away and made again, for as long as the port was in use.
+/// Otherwise the copy would be discarded and repeated for as long as the port is in use.
 #[test]
 fn a_copy_waits_for_a_port_that_is_in_use() {
     let Some(mut cluster) = Cluster::start_all(pair(json!({}))) else { return };
@@ -172,8 +175,8 @@ fn a_copy_waits_for_a_port_that_is_in_use() {
     assert_eq!(fs::read_to_string(&number).expect("it has a number"), copy, "no other was made");
 }
 
-/// A tool's restore_command is kept where its section says so, also over a restart; else it is
-/// left out, with a word.
+/// A `restore_command` written by a tool is kept, even across a restart, if the method's section
+/// requests that. Otherwise it is omitted with a log message.
 /// Spec: M-11, M-21.
 #[test]
 fn the_restore_command_of_a_tool_is_kept_where_that_is_wanted() {
@@ -211,7 +214,7 @@ fn the_restore_command_of_a_tool_is_kept_where_that_is_wanted() {
 // ---------------------------------------------------------------------------------------------
 // pgBackRest
 
-/// The recipe as it stands, with this node's pgbackrest.conf in place of /etc's.
+/// Returns the documented recipe, with this node's pgbackrest.conf instead of the one in /etc.
 fn recipe(conf: &Path) -> Value {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recipes/replica-pgbackrest.yml");
     let text = fs::read_to_string(path).expect("the recipe");
@@ -219,7 +222,8 @@ fn recipe(conf: &Path) -> Value {
     serde_saphyr::from_str(&text).expect("YAML")
 }
 
-/// One repository for all, and on every node a pgbackrest.conf that names its own data.
+/// Creates one shared repository, and on every node a pgbackrest.conf that points to that node's
+/// data directory.
 fn with_repository(cluster: &Cluster, repo: &Path) {
     fs::create_dir(repo).expect("it is new");
     cluster.give_away(repo);
@@ -243,7 +247,7 @@ fn with_repository(cluster: &Cluster, repo: &Path) {
     }
 }
 
-/// The recipe docs/recipes/replica-pgbackrest.yml.
+/// Tests the recipe docs/recipes/replica-pgbackrest.yml.
 /// Spec: M-11, M-16, M-17, M-21, RI-3.
 #[test]
 fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
@@ -254,7 +258,7 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
     let repo = cluster.nodes[0].dir.parent().expect("a place").join("repo");
     with_repository(&cluster, &repo);
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
-    // There is no backup yet: the method after it had its turn.
+    // There is no backup yet, so the next method built the replica.
     let leader = cluster.wait_settled(90);
     let replica = cluster.others(leader)[0];
     let failures = build(&cluster, replica)["failures"].to_string();
@@ -279,7 +283,7 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
         fs::read_to_string(log).expect("readable")
     };
     let first = restored(replica).len();
-    // Rebuilt in place: pgBackRest finds its files and brings what differs.
+    // Rebuild in place: pgBackRest finds the existing files and restores only the differences.
     let (code, said) = force(&cluster, leader, &[]);
     assert_eq!(code, 0, "{said}");
     cluster.wait_settled(60);
@@ -290,7 +294,7 @@ fn pgbackrest_builds_a_replica_and_brings_only_what_differs() {
         "pgBackRest did it"
     );
 
-    // Without the repository the next method has its turn.
+    // Without the repository, the next method is used.
     fs::rename(&repo, repo.with_extension("away")).expect("moved");
     let (code, said) = force(&cluster, leader, &[]);
     assert_eq!(code, 0, "{said}");

@@ -1,4 +1,4 @@
-//! pg_rewind, seen from outside: what it is called with, and where the WAL comes from that is gone.
+//! Black-box tests of pg_rewind: how it is invoked, and where it gets WAL that is missing locally.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use crate::admin::scripts::{plain, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::{http, process};
 
-/// PostgreSQL's programs, with a pg_rewind that writes down how it was called; and that file.
+/// Returns a directory of PostgreSQL binaries in which pg_rewind logs its invocations, and the path
+/// of that log file.
 fn observed(dir: &Path) -> (PathBuf, PathBuf) {
     let (bin, log) = (dir.join("bin"), dir.join("rewind.log"));
     let real = bin_dir().expect("found before");
@@ -37,7 +38,8 @@ fn run(cluster: &Cluster, k: usize, statements: &[&str]) {
     }
 }
 
-/// Removes what PostgreSQL would have recycled: all WAL before its last checkpoint.
+/// Removes the WAL that PostgreSQL would have recycled, which is everything before its last
+/// checkpoint.
 fn forget_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
     let dir = cluster.nodes[k].data().join("pg_wal");
     let names = fs::read_dir(&dir).expect("it is there").flatten().map(|e| e.file_name());
@@ -47,7 +49,7 @@ fn forget_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
     old.len()
 }
 
-/// Freezes the walsenders of the leader: its replicas receive nothing any more.
+/// Freezes the leader's walsenders, so that its replicas receive no more WAL.
 pub fn stop_sending(cluster: &Cluster, leader: usize) {
     for pid in process::of(&cluster.nodes[leader].data()) {
         if process::title(pid).contains("walsender") {
@@ -56,7 +58,7 @@ pub fn stop_sending(cluster: &Cluster, leader: usize) {
     }
 }
 
-/// True if the last position that this leader reported to the others is its present one.
+/// Returns true if the other members have received the leader's current LSN.
 fn is_known(cluster: &Cluster, leader: usize) -> bool {
     let end = "SELECT pg_wal_lsn_diff(pg_current_wal_flush_lsn(), '0/0')";
     let end = cluster.nodes[leader].sql(end).and_then(|end| end.parse::<u64>().ok());
@@ -68,8 +70,8 @@ fn is_known(cluster: &Cluster, leader: usize) -> bool {
     end.is_some() && cluster.others(leader).iter().all(heard)
 }
 
-/// The losses that this node reports: bytes of WAL that a new leader lacked, and commits where they
-/// could be counted.
+/// Returns the losses that this node reports: the bytes of WAL that a new leader lacked, and the
+/// number of commits if known.
 pub fn lacked(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
     let events = http::get_json(&cluster.nodes[k].rest(), "/events").unwrap_or_default();
     let events = events.as_array().into_iter().flatten();
@@ -77,8 +79,9 @@ pub fn lacked(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
     losses.map(|loss| (loss["bytes"].as_u64().unwrap_or(0), loss["commits"].as_u64())).collect()
 }
 
-/// Two rows had reached no replica when the leader's machine failed. Their bytes follow from the
-/// last position that the leader had reported; the commits can be counted when its data are back.
+/// Two rows had reached no replica when the leader's machine failed. The lost bytes are derived
+/// from the leader's last reported LSN. The commits can be counted once its data is available
+/// again.
 #[test]
 fn what_a_new_leader_lacks_is_reported() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {
@@ -123,7 +126,7 @@ fn missing_wal_is_fetched_from_the_archive() {
     let spec = Spec { ttl_s: 2, file, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
     let old = cluster.leader();
-    // The last checkpoint that all share lies in a WAL file of its own.
+    // Put the last common checkpoint into a separate WAL segment.
     run(&cluster, old, &["CHECKPOINT", "SELECT pg_switch_wal()", "INSERT INTO acked VALUES (1)"]);
     let shared = |k: &usize| cluster.stored(*k).len() == 1;
     wait_until("the row everywhere", 30, || cluster.numbers().iter().all(shared));

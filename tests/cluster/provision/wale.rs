@@ -1,7 +1,7 @@
-//! A replica out of a store of the real WAL-E, by the recipe as it stands.
+//! Builds a replica from a real WAL-E store, using the documented recipe unchanged.
 //!
-//! The backup is taken of a stopped server: what WAL-E calls to take one of a running server is gone from
-//! PostgreSQL 15. The store is a directory.
+//! The backup is taken from a stopped server, because PostgreSQL 15 removed the functions that
+//! WAL-E calls for an online backup. The store is a local directory.
 use std::fs;
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn recipe(envdir: &Path) -> Value {
     serde_saphyr::from_str(&text).expect("YAML")
 }
 
-/// A directory with WAL-E's variables, and one for its store.
+/// Creates WAL-E's envdir and a directory for its store. Returns the envdir.
 fn with_store(cluster: &Cluster) -> std::path::PathBuf {
     let place = cluster.nodes[0].dir.parent().expect("a place").to_owned();
     let (envdir, store) = (place.join("env"), place.join("store"));
@@ -41,7 +41,8 @@ fn failures(cluster: &Cluster, k: usize) -> String {
     build["failures"].to_string()
 }
 
-/// WAL-E leaves pg_hba.conf out of its backups: the copy that Surus keeps beside it is put back.
+/// WAL-E omits pg_hba.conf from its backups, so the file is restored from the copy that Surus keeps
+/// next to it.
 /// Spec: M-10, M-16, M-20, M-21, WE-1, WE-2, WE-3, WE-4.
 #[test]
 fn wal_e_builds_a_replica() {

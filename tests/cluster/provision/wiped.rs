@@ -1,4 +1,4 @@
-//! Directories disappear, copies are interrupted: the node is made whole again.
+//! Tests that a node recovers when its directories are wiped or a base backup is interrupted.
 use std::fs;
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ fn votes_under_a_new_id(cluster: &Cluster, leader: usize, replica: usize, old: &
     assert!(!members.contains_key(&old.to_string()), "{members:?}");
 }
 
-/// The daemon dies in the middle of a slow copy; nobody goes on copying.
+/// Kills the daemon during a slow base backup, and checks that no process of that backup keeps
+/// running.
 fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.nodes[replica].kill();
     cluster.nodes[replica].wipe_data();
@@ -64,23 +65,27 @@ fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.nodes[replica].kill_daemon();
     cluster.edit(replica, &json!({"postgresql": {"basebackup": ["no-sync"]}}));
     cluster.start(replica);
-    // pg_basebackup ends with its daemon; its child that receives WAL, at the daemon's next start.
+    // pg_basebackup exits with its daemon. Its WAL streaming child is terminated at the daemon's
+    // next start.
     let left = || copies().into_iter().filter(|pid| old.contains(pid)).count();
     wait_until("the interrupted copy to be gone", 10, || left() == 0);
     assert_eq!(cluster.wait_settled(60), leader);
 }
 
-/// The daemon asks the program for its options first, and that is no copy.
+/// Returns true for a running base backup. The daemon first runs pg_basebackup to list its options,
+/// which does not match.
 fn is_copy(pid: i32) -> bool {
     process::title(pid).contains("pg_basebackup --pgdata=")
 }
 
-/// The leader's files are removed under its running PostgreSQL: it stops it and gives the lease
-/// away, though it could go on acknowledging what is nowhere; the other leads, and it is built anew.
+/// The leader's files are removed while PostgreSQL runs, which could then acknowledge commits that
+/// are stored nowhere. The daemon stops PostgreSQL and releases the lease. The other node becomes
+/// leader, and the old leader is rebuilt.
 /// Spec: I-2, EX-42.
 #[test]
 fn a_leader_without_its_data_gives_way() {
-    // Far longer than the test waits for the other to lead: the lease does not run out meanwhile.
+    // The `ttl` is much longer than the test waits, so the leader cannot change through lease
+    // expiry.
     let spec = Spec { nodes: 2, ttl_s: 200, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let old = cluster.leader();
@@ -96,10 +101,11 @@ fn a_leader_without_its_data_gives_way() {
     assert_eq!(cluster.stored(old).len(), 1);
 }
 
-/// The control file goes first; what PostgreSQL makes anew meanwhile goes as well.
+/// Removes the control file first and then all other files, including any that PostgreSQL creates
+/// in the meantime.
 fn remove_under(cluster: &Cluster, k: usize) {
     let data = cluster.nodes[k].data();
-    // A session may write there meanwhile; then the rest goes below.
+    // This can fail if a session writes there concurrently. The loop below removes the rest.
     fs::remove_dir_all(data.join("global")).ok();
     let left = || fs::read_dir(&data).expect("it stays").flatten().map(|e| e.path());
     wait_until("it to be empty", 20, || {
@@ -110,7 +116,8 @@ fn remove_under(cluster: &Cluster, k: usize) {
     });
 }
 
-/// A replica whose control file is spoilt does nothing but say so, until it is told to.
+/// A replica with a corrupt control file only reports the problem until the operator reinitializes
+/// it.
 /// Spec: E-3, RI-3, EX-41.
 #[test]
 fn a_broken_replica_is_replaced_when_the_operator_says_so() {

@@ -1,4 +1,4 @@
-//! Consumers of logical decoding, and the WAL that slots hold.
+//! Tests logical decoding consumers and the WAL that slots retain.
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
@@ -9,14 +9,16 @@ use crate::admin::single_node::alone;
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::sql::Sql;
 
-/// Takes what the slot has for its consumer, and confirms it. An Insert message of pgoutput: `I`, the
-/// relation (4 bytes), `N`, the number of columns (2), then of each `t`, its length (4) and its text.
+/// Consumes and confirms the slot's pending changes. A pgoutput Insert message consists of `I`, the
+/// relation (4 bytes), `N`, the number of columns (2 bytes), and for each column `t`, its length (4
+/// bytes) and its text.
 fn consume(cluster: &Cluster, seen: &mut BTreeSet<u64>) {
     let changes = "SELECT convert_from(substring(data from 14 for get_byte(data, 12)), 'UTF8') \
         FROM pg_logical_slot_get_binary_changes('cdc', NULL, NULL, 'proto_version', '1', \
             'publication_names', 'everything') WHERE get_byte(data, 0) = ascii('I')";
     let at = cluster.address(cluster.leader());
-    // What was taken by an answer that came too late would be missing later.
+    // Use a long timeout, because changes consumed by a query that timed out would be missing
+    // later.
     let leader = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90)).expect("it leads");
     let rows = leader.column(changes).expect("the slot is there");
     seen.extend(rows.iter().flatten().filter_map(|id| id.parse::<u64>().ok()));
@@ -27,7 +29,7 @@ fn is_ready(cluster: &Cluster, k: usize) -> bool {
     note.is_ok_and(|note| note.contains("\"ready\":true"))
 }
 
-/// From version 17 on PostgreSQL itself keeps the copies of the slots.
+/// Returns true if PostgreSQL synchronizes the slot copies itself, which it does from version 17.
 pub fn kept_by_postgresql(node: &Node) -> bool {
     let version = node.sql("SHOW server_version_num").expect("it answers");
     version.parse::<u32>().expect("a number") >= 170_000
@@ -53,7 +55,8 @@ fn assert_kept_by_postgresql(cluster: &Cluster, leader: usize) {
     }
 }
 
-/// Every row is seen, whoever leads; the leader leaves in order and by kill -9 in turn.
+/// The consumer receives every row regardless of the leader. The leader changes alternately by
+/// switchover and by `kill -9`.
 /// Spec: SL-20, SL-21, SL-22, SL-24, SL-40, SL-45.
 #[test]
 fn a_consumer_goes_on_at_the_next_leader() {
@@ -67,7 +70,8 @@ fn a_consumer_goes_on_at_the_next_leader() {
     let (mut written, mut seen) = (BTreeSet::new(), BTreeSet::new());
     for round in 0..3_u64 {
         let leader = cluster.leader();
-        // A copy begins where the WAL of its replica does: not before the consumer has come that far.
+        // A slot copy starts at its replica's WAL position, so it is not ready until the consumer
+        // has reached that position.
         wait_until("copies with which a consumer could go on", 90, || {
             cluster.nodes[leader].column("CHECKPOINT");
             consume(&cluster, &mut seen);
@@ -130,7 +134,8 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
     assert_eq!(seen, BTreeSet::from([1, 2]));
 }
 
-/// Each slot that cannot be made is named with the reason, and the others are made.
+/// Each slot that cannot be created is logged with the reason, and the remaining slots are still
+/// created.
 /// Spec: SL-20.
 #[test]
 fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
@@ -147,8 +152,8 @@ fn a_slot_that_cannot_be_made_keeps_no_other_waiting() {
     }
 }
 
-/// What was no use for anybody filled the leader's disk: the slot of a member that streams from
-/// another one, and one in its own name.
+/// Two kinds of unused slots would otherwise fill the leader's disk: the slot of a member that
+/// streams from another member, and a slot with the leader's own name.
 /// Spec: SL-4, SL-9, SL-42, TG-10.
 #[test]
 fn no_slot_holds_wal_that_nobody_needs() {

@@ -1,4 +1,4 @@
-//! What a standby has received, written and replayed are three things.
+//! Tests that a standby's received, written and replayed WAL positions are kept distinct.
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -6,8 +6,8 @@ use super::sync::process_of;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::process;
 
-/// One standby received all and replays nothing, the other replayed all of what little it received:
-/// what counts is what was received.
+/// One standby has received all WAL but replays none. The other has replayed everything, but has
+/// received less. The received WAL decides the failover.
 #[test]
 fn who_received_most_takes_over_though_it_replays_late() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
@@ -40,7 +40,8 @@ fn rows(cluster: &Cluster, k: usize) -> String {
     cluster.nodes[k].sql("SELECT count(*) FROM acked").unwrap_or_default()
 }
 
-/// Makes this standby replay each commit an hour late, once it has replayed so many rows.
+/// Waits until this standby has replayed `replayed` rows, then delays its replay of each commit by
+/// one hour.
 fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
     wait_until("the rows of before", 30, || rows(cluster, k) == replayed);
     let delay = json!({"recovery_min_apply_delay": "1h"});
@@ -50,8 +51,8 @@ fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
     wait_until("the delay", 60, || shown().as_deref() == Some("1h"));
 }
 
-/// Writes 500 rows more, and waits until both standbys have received exactly what the leader has
-/// written.
+/// Writes 500 more rows and waits until both standbys have received exactly the WAL that the leader
+/// has written.
 fn write_for_all(cluster: &Cluster, leader: usize) {
     let sql = |k: usize, statement: &str| cluster.nodes[k].sql(statement);
     sql(leader, "INSERT INTO acked SELECT n, 1 FROM generate_series(1, 500) n");
@@ -62,9 +63,8 @@ fn write_for_all(cluster: &Cluster, leader: usize) {
     });
 }
 
-/// WAL that a replica has received counts as much as WAL that it has replayed: of two equal
-/// replicas the first by name leads. For a switchover, too, it is enough that the candidate has
-/// received all WAL to the last byte.
+/// Received WAL ranks the same as replayed WAL, and of two equal replicas the first by name becomes
+/// leader. For a switchover it is likewise sufficient that the candidate has received all WAL.
 #[test]
 fn a_replica_that_replays_late_takes_over_with_every_row() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };

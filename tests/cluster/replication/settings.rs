@@ -1,11 +1,11 @@
-//! Settings that a standby must have as large as its primary.
+//! Tests settings that must be at least as large on a standby as on its primary.
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 
-/// The primary is restarted first, against the manual: its standby's replay stands still, and a
-/// promotion would hang. It is restarted with what it needs.
+/// The primary is restarted first, contrary to the PostgreSQL manual. The standby's replay then
+/// pauses, and a promotion would hang. Surus restarts the standby with the required settings.
 /// Spec: PR-3.
 #[test]
 fn a_standby_follows_a_primary_that_was_given_larger_settings() {

@@ -1,11 +1,11 @@
-//! A member's replication slot is removed or given up under it.
+//! Tests a member whose replication slot is dropped or invalidated.
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 
-/// A dropped slot is made again. One that PostgreSQL gave up is, too; its member runs, does not
-/// stream, and is copied anew when the operator says so.
+/// A dropped slot is recreated, and so is a slot that PostgreSQL invalidated. In the latter case
+/// the member runs without streaming until the operator reinitializes it.
 /// Spec: EX-74.
 #[test]
 fn a_members_slot_is_made_again() {

@@ -1,4 +1,5 @@
-//! Two sites: a cluster that follows another one, on one machine, with real daemons.
+//! Tests two sites on one machine with real daemons: a standby cluster that follows a primary
+//! cluster.
 use std::fs;
 
 use serde_json::{Value, json};
@@ -9,12 +10,12 @@ use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 use crate::provision::origin::tool;
 
-/// Short times, and not more connections than the primary cluster has: a standby would not stand it
-/// the other way round.
+/// Short timeouts, and no more connections than the primary cluster has. Otherwise the other site
+/// could not follow this one after the roles are swapped.
 const DCS: &str = "    ttl: 6\n    loop_wait: 1\n    retry_timeout: 1\n    postgresql: {parameters: \
                    {max_connections: 40}}\n";
 
-/// A primary cluster of one node, in service, with a table.
+/// Starts a single-node primary cluster and creates the test table.
 fn primary(file: Value) -> Option<Cluster> {
     let mut cluster = Cluster::plan(Spec { nodes: 1, file, ..Spec::default() })?;
     cluster.start(0);
@@ -23,8 +24,9 @@ fn primary(file: Value) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// A standby cluster of `nodes` that follows it by a slot: the recipe as it stands, with addresses,
-/// directories and passwords of this test, and callbacks traced. `dcs` is more of `bootstrap.dcs`.
+/// Starts a standby cluster of `nodes` nodes that follows `remote` through a slot. It uses the
+/// documented recipe with this test's addresses, directories and passwords, and with traced
+/// callbacks. `dcs` adds lines to `bootstrap.dcs`.
 fn standby(nodes: usize, remote: &Cluster, dcs: &str) -> Cluster {
     let spec = Spec { nodes, ..Spec::default() };
     let mut cluster = Cluster::plan(spec).expect("the other one was planned");
@@ -75,13 +77,13 @@ fn script(cluster: &Cluster, k: usize) -> String {
     plain(&cluster.nodes[k].dir, "trace.sh", text)
 }
 
-/// What the callbacks of this node were told, reloads left out.
+/// Returns the callback invocations of this node, excluding reloads.
 fn trace(cluster: &Cluster, k: usize) -> Vec<String> {
     let text = fs::read_to_string(cluster.nodes[k].dir.join("trace.log")).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
 }
 
-/// Callbacks run beside everything else.
+/// Waits for the expected callback invocations, because callbacks run asynchronously.
 #[track_caller]
 fn wait_trace(cluster: &Cluster, k: usize, wanted: &[&str]) {
     wait_until(&format!("the callbacks {wanted:?}"), 10, || trace(cluster, k) == wanted);
@@ -95,7 +97,7 @@ fn listed(cluster: &Cluster, k: usize) -> Value {
     http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default()
 }
 
-/// Who leads the standby cluster and streams, once all others stream from it.
+/// Returns the standby leader, if it is streaming and all other members stream from it.
 fn standby_leader(cluster: &Cluster) -> Option<usize> {
     let rows = cluster.numbers().into_iter().map(|k| listed(cluster, k)).find(|b| b.is_object())?;
     let members = rows["members"].as_array()?.clone();
@@ -176,7 +178,8 @@ fn a_standby_cluster_follows_and_is_not_promoted_by_a_slip() {
     the_remote_comes_and_goes(&mut there, &here, third);
 }
 
-/// The section is taken out while the remote writes: nothing happens but a sentence.
+/// Removes the `standby_cluster` section while the remote accepts writes. The only effect must be a
+/// message that the promotion is waiting.
 fn an_edit_waits(there: &Cluster, here: &Cluster, leader: usize) {
     let section =
         http::get_json(&here.nodes[leader].rest(), "/config").expect("one")["standby_cluster"]
@@ -198,7 +201,7 @@ fn an_edit_waits(there: &Cluster, here: &Cluster, leader: usize) {
     wait_standby_leader(here, 20);
 }
 
-/// Switchover and failover inside the standby cluster.
+/// Tests a switchover and a failover within the standby cluster.
 fn the_lease_changes_hands(here: &mut Cluster, first: usize) -> usize {
     let second = 1 - first;
     let names = [here.nodes[first].name.clone(), here.nodes[second].name.clone()];
@@ -221,7 +224,8 @@ fn the_lease_changes_hands(here: &mut Cluster, first: usize) -> usize {
     first
 }
 
-/// While the remote is down the key is kept and reads are served; the list says what is wrong.
+/// While the remote is down, the standby leader keeps its lease and serves reads. The member list
+/// reports the problem.
 fn the_remote_comes_and_goes(there: &mut Cluster, here: &Cluster, leader: usize) {
     there.nodes[0].stop(30);
     wait_until("the list to show it", 20, || problems(here, leader).contains("does not answer"));
@@ -271,7 +275,7 @@ fn two_sites_change_places_without_a_loss() {
     assert_eq!(here.wait_writable(60), 0);
     write(&here, 0, 10..20);
     wait_until("the rows there", 60, || rows(&there, 0) == 20);
-    // The control file names it after the checkpoint that follows a promotion.
+    // The control file shows the new timeline only after the checkpoint that follows a promotion.
     wait_until("the second timeline", 30, || here.timeline(0) == 2);
     assert_eq!(there.nodes[0].said("pg_rewind"), 0);
     wait_until("the primary", 60, || code(&here, 0, "/primary") == 200);
@@ -280,7 +284,7 @@ fn two_sites_change_places_without_a_loss() {
     assert!(code_ == 1 && said.contains("already in the required state"), "{said}");
 }
 
-/// The WAL file in which the shutdown checkpoint is.
+/// Returns the name of the WAL segment that contains the shutdown checkpoint.
 fn wal_file_of(cluster: &Cluster) -> String {
     let dump = cluster.nodes[0].dump().expect("a dump");
     let token = &dump["cluster"]["handover"];
@@ -310,7 +314,8 @@ fn both_wrote_and_one_of_them_is_rewound() {
     wait_until("the same rows", 20, || there.stored(0) == here.stored(leader));
     assert_eq!(rows(&there, 0), 20);
 
-    // A remote that comes back as another cluster is not followed, and nothing here is touched.
+    // A remote that returns as a different cluster is not followed, and the local data is not
+    // touched.
     let before = there.system_identifier(0);
     let (host, port) = ("127.0.0.1", at);
     drop(here);
@@ -337,8 +342,8 @@ fn both_wrote_and_one_of_them_is_rewound() {
     assert_eq!(rows(&there, 0), 20);
 }
 
-/// Data that lies there already, of the same system identifier, is taken as it is: it is started as
-/// a standby, whatever it was before, and follows the remote; nothing is copied.
+/// Existing data with the same system identifier is reused without a base backup. It is started as
+/// a standby regardless of its previous role, and follows the remote.
 /// Spec: SC-14.
 #[test]
 fn data_that_is_there_is_followed_up_and_not_copied() {
@@ -370,8 +375,8 @@ fn data_that_is_there_is_followed_up_and_not_copied() {
     }
 }
 
-/// Without pg_rewind a site that wrote after it had lost its place keeps what it wrote aside, and
-/// begins anew as a copy.
+/// Without pg_rewind, a site that accepted writes after the other site was promoted moves its data
+/// aside and takes a new base backup.
 /// Spec: EX-96, SC-33.
 #[test]
 fn a_demoted_site_without_rewind_is_copied_anew() {
@@ -399,8 +404,9 @@ fn a_demoted_site_without_rewind_is_copied_anew() {
     assert!(aside.exists(), "what only it had is kept");
 }
 
-/// The daemon of the standby leader dies alone, and its PostgreSQL keeps the slot on the remote: the
-/// next leader streams without it, says so, and takes it as soon as it is free.
+/// Only the standby leader's daemon dies, and its PostgreSQL keeps using the slot on the remote.
+/// The next leader streams without the slot, reports this, and takes the slot as soon as it is
+/// free.
 /// Spec: SC-3, SC-20, EX-90.
 #[test]
 fn a_slot_that_another_keeps_is_done_without() {

@@ -1,4 +1,4 @@
-//! Standby clusters that follow an archive alone, or cannot follow at all.
+//! Tests standby clusters that follow only an archive, or that have no way to follow.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 

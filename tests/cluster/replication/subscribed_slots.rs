@@ -1,5 +1,6 @@
-//! Consumers of logical decoding see each row exactly once while the leader changes: a subscription
-//! of a server outside of the cluster, and pg_recvlogical, which goes on where its file ends.
+//! Tests that logical decoding consumers receive each row exactly once across leader changes. The
+//! consumers are a subscription on a server outside the cluster, and pg_recvlogical, which resumes
+//! from the end of its output file.
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,12 +18,12 @@ use crate::harness::sql::PASSWORD;
 use crate::harness::writers::Writers;
 use crate::provision::origin::Origin;
 
-/// Changes of the leader; `SURUS_ALL=1` takes twenty, which takes minutes.
+/// Returns the number of leader changes. `SURUS_ALL=1` selects twenty, which takes minutes.
 fn rounds() -> u32 {
     if std::env::var_os("SURUS_ALL").is_some() { 20 } else { 2 }
 }
 
-/// Connection string that leads to the node that takes writes.
+/// Returns a connection string that selects the node that accepts writes.
 fn conninfo(cluster: &Cluster) -> String {
     let nodes = cluster.addresses();
     let hosts: Vec<&str> = nodes.iter().map(|at| at.host.as_str()).collect();
@@ -35,14 +36,14 @@ fn conninfo(cluster: &Cluster) -> String {
     )
 }
 
-/// A server with a subscription to the table of the writers. Its copy of the table has no key: that
-/// would stop the subscription at a second copy of a row instead of showing it.
+/// Starts a server that subscribes to the writers' table. Its copy of the table has no key, because
+/// a key would stop the subscription at a duplicate row instead of revealing it.
 fn subscriber(cluster: &Cluster) -> Origin {
     let conf = "wal_retrieve_retry_interval = '500ms'\n";
     let server = Origin::archiving(31_070, "true", conf).expect("the cluster has found PostgreSQL");
     server.start();
     server.sql("CREATE TABLE acked (id bigint, node int)");
-    // The property of the slot becomes that of the subscription, which is false by default.
+    // The slot takes its `failover` property from the subscription, where it is false by default.
     let failover = if kept_by_postgresql(&cluster.nodes[0]) { ", failover = true" } else { "" };
     server.sql(&format!(
         "CREATE SUBSCRIPTION outside CONNECTION '{} password={PASSWORD}' PUBLICATION everything \
@@ -52,14 +53,14 @@ fn subscriber(cluster: &Cluster) -> Origin {
     server
 }
 
-/// One transaction of the cluster, with the rows that it has inserted: id and node.
+/// One transaction of the cluster and the rows (ID and node) that it inserted.
 struct Transaction {
-    /// Position at which a consumer goes on that has this transaction.
+    /// The LSN from which a consumer that has this transaction resumes.
     end: u64,
     rows: Vec<Vec<u64>>,
 }
 
-/// The file of pg_recvlogical: messages of pgoutput (protocol 1), with a line feed after each.
+/// The output file of pg_recvlogical: pgoutput messages (protocol 1), each followed by a line feed.
 struct Messages<'a>(&'a [u8]);
 
 impl<'a> Messages<'a> {
@@ -78,17 +79,17 @@ impl<'a> Messages<'a> {
         self.take(end + 1).map(|_| ())
     }
 
-    /// The next column of a row: `t`, its length, its text.
+    /// Reads the next column of a row: `t`, its length and its text.
     fn column(&mut self) -> Option<u64> {
         self.take(1)?;
         let length = self.number(4)?;
         std::str::from_utf8(self.take(length as usize)?).ok()?.parse().ok()
     }
 
-    /// Reads one message; `None`: it is not there, or not whole yet.
+    /// Reads one message. Returns `None` if there is none or it is still incomplete.
     fn read(&mut self, rows: &mut Vec<Vec<u64>>, done: &mut Vec<Transaction>) -> Option<()> {
         match self.number(1)? as u8 {
-            // One that a lost connection cut off is sent again as a whole.
+            // A transaction that was cut off by a lost connection is resent from its start.
             b'B' => {
                 self.take(20)?;
                 rows.clear();
@@ -128,7 +129,7 @@ fn transactions(file: &Path) -> Vec<Transaction> {
     done
 }
 
-/// pg_recvlogical, started again whenever its connection ends.
+/// A pg_recvlogical process that is restarted whenever its connection is lost.
 struct Receiver {
     file: PathBuf,
     stop: Arc<AtomicBool>,
@@ -174,7 +175,7 @@ fn receive(conninfo: &str, file: &Path, stop: &AtomicBool) {
     }
 }
 
-/// Waits until a consumer has every acknowledged row; fails if it has one twice.
+/// Waits until a consumer has every acknowledged row, and fails if it has a duplicate.
 #[track_caller]
 fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, look: impl Fn() -> Vec<u64>) {
     let began = Instant::now();
@@ -191,7 +192,7 @@ fn assert_seen_once(what: &str, acked: &BTreeSet<u64>, look: impl Fn() -> Vec<u6
     }
 }
 
-/// True if both consumers could go on at this replica.
+/// Returns true if both consumers could resume on this replica.
 fn is_ready(cluster: &Cluster, k: usize, by_postgresql: bool) -> bool {
     if by_postgresql {
         let copies = "SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary";
@@ -201,21 +202,21 @@ fn is_ready(cluster: &Cluster, k: usize, by_postgresql: bool) -> bool {
     note.is_ok_and(|note| note.matches("\"ready\":true").count() == 2)
 }
 
-/// Waits until both consumers could go on at every replica.
+/// Waits until both consumers could resume on every replica.
 #[track_caller]
 fn wait_ready(cluster: &Cluster, by_postgresql: bool) {
     wait_until("copies with which the consumers could go on", 120, || {
         let Some(leader) = cluster.writable() else { return false };
-        // Only behind a checkpoint does a slot let go of old transactions.
+        // A slot releases old transactions only after a checkpoint.
         cluster.nodes[leader].column("CHECKPOINT");
         sleep(Duration::from_millis(200));
         cluster.others(leader).into_iter().all(|k| is_ready(cluster, k, by_postgresql))
     });
 }
 
-/// Kills the leader between two writes, once its replicas have them all. PostgreSQL sends a change
-/// to consumers while it sends it to standbys, so that a consumer could else have a change that no
-/// next leader has.
+/// Kills the leader between two writes, once its replicas have all of them. PostgreSQL sends a
+/// change to consumers and standbys concurrently, so a consumer could otherwise receive a change
+/// that no new leader has.
 fn kill_between_writes(cluster: &mut Cluster, writers: Writers) -> (BTreeSet<u64>, Writers) {
     let seen = writers.stop();
     cluster.wait_same_rows();
@@ -228,7 +229,7 @@ fn kill_between_writes(cluster: &mut Cluster, writers: Writers) -> (BTreeSet<u64
     (seen.acked(), writers)
 }
 
-/// The leader leaves by kill -9 and in order, under writes, in turn.
+/// The leader changes alternately by `kill -9` and by a switchover under write load.
 /// Spec: SL-22.
 #[test]
 fn consumers_see_each_row_once_over_failovers() {
@@ -274,7 +275,8 @@ fn consumers_see_each_row_once_over_failovers() {
     assert_in_order(&transactions(&receiver.file), &acked);
 }
 
-/// Transactions came in the order of their commits: each writer waits for one before its next.
+/// Asserts that the transactions arrived in commit order. Each writer waits for one commit before
+/// it starts the next.
 fn assert_in_order(transactions: &[Transaction], acked: &BTreeSet<u64>) {
     assert!(transactions.is_sorted_by(|one, next| one.end < next.end), "one came again");
     let rows = transactions.iter().flat_map(|transaction| &transaction.rows);

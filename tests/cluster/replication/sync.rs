@@ -1,4 +1,4 @@
-//! Synchronous mode: who is counted on holds everything that was acknowledged.
+//! Tests synchronous mode. A standby that is recorded as synchronous has every acknowledged commit.
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,21 +12,21 @@ use crate::harness::{http, process};
 
 const NAMES: &str = "SHOW synchronous_standby_names";
 
-/// Whom `GET /cluster` calls synchronous.
+/// Returns the members that `GET /cluster` lists as synchronous standbys.
 pub fn synchronous(cluster: &Cluster, k: usize) -> Vec<String> {
     in_role(cluster, k, "sync_standby")
 }
 
 fn in_role(cluster: &Cluster, k: usize, role: &str) -> Vec<String> {
     let seen = http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
-    // One that is down may still be counted on.
+    // A member that is down may still be in the synchronous set.
     let rows = [&seen["members"], &seen["surus"]["silent_members"]];
     let members = rows.into_iter().filter_map(|rows| rows.as_array()).flatten();
     let sync = members.filter(|member| member["role"] == role);
     sync.filter_map(|member| member["name"].as_str().map(str::to_owned)).collect()
 }
 
-/// Pid of the server's process of this kind.
+/// Returns the PID of the server process with this `backend_type`.
 pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
     let asked = format!("SELECT pid FROM pg_stat_activity WHERE backend_type = '{kind}'");
     let mut found = None;
@@ -37,8 +37,9 @@ pub fn process_of(cluster: &Cluster, k: usize, kind: &str) -> i32 {
     found.expect("it was seen")
 }
 
-/// A setting that is shown is not yet in force: commits wait for nobody until the checkpointer has read it.
-/// A disk can hold that one in a flush for long; until then nobody is counted on.
+/// A value that `SHOW` reports is not yet effective: commits do not wait until the checkpointer has
+/// read it. A slow disk can keep the checkpointer in a flush for a long time, and no standby is
+/// recorded as synchronous until then.
 /// Spec: QC-11, QC-53.
 #[test]
 fn nobody_is_counted_on_before_commits_wait() {
@@ -59,11 +60,11 @@ fn nobody_is_counted_on_before_commits_wait() {
     assert_eq!(cluster.nodes[leader].sql(NAMES), Some(synchronous(&cluster, leader).concat()));
 }
 
-/// Neither a daemon that comes back nor its reload makes PostgreSQL forget for whom it waits; the
-/// operator's own value returns when the mode is switched off, and nothing waits any longer.
+/// Neither a daemon restart nor a reload changes `synchronous_standby_names`. When synchronous mode
+/// is turned off, the operator's value is restored and the synchronous set is empty.
 #[test]
 fn a_daemon_that_comes_back_leaves_commits_waiting() {
-    // Time for a daemon that starts slowly: without one its guard stops PostgreSQL.
+    // Allow time for a slow daemon start, because without a daemon the guard stops PostgreSQL.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 30, ..Spec::default() }) else {
         return;
     };
@@ -94,8 +95,8 @@ fn a_daemon_that_comes_back_leaves_commits_waiting() {
     assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
 }
 
-/// Commits wait for the last standby while it is away, and it stays in the set: it may still lead. Switched off
-/// meanwhile, nothing waits for it.
+/// In strict mode, commits wait for the last standby while it is down. It stays in the synchronous
+/// set and may still become leader. Turning the mode off releases the wait.
 /// Spec: QC-20.
 #[test]
 fn switched_off_nobody_waits() {
@@ -125,8 +126,9 @@ fn switched_off_nobody_waits() {
     assert_eq!(cluster.nodes[leader].sql(NAMES).as_deref(), Some(""));
 }
 
-/// A copy without its number (somebody else made it, or the file was removed) cannot be told from the next. It
-/// gets another when it becomes ours: when it is started, or taken over while it runs.
+/// Data without a copy ID, because Surus did not create it or the file was removed, cannot be
+/// distinguished from another copy. It gets a new ID when Surus starts it or adopts it while it is
+/// running.
 #[test]
 fn a_copy_without_a_number_gets_one_and_is_counted_on_again() {
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
@@ -156,8 +158,8 @@ fn another_number(cluster: &Cluster, leader: usize, file: &Path, known: &str) ->
     read().expect("it stays")
 }
 
-/// With quorum commit the slower standby holds up nobody, and the one that lacks commits does not
-/// lead, though it answers.
+/// With quorum commit, the slower standby blocks no commit. The standby that lacks commits does not
+/// become leader, although it is reachable.
 /// Spec: QC-30, QC-39, QC-55.
 #[test]
 fn any_standby_confirms_and_the_furthest_takes_over() {
@@ -191,8 +193,9 @@ fn any_standby_confirms_and_the_furthest_takes_over() {
     });
 }
 
-/// In strict mode a leader without any standby waits for the former one by name, and the log counts on it: it holds
-/// everything. So the cluster is back when the new leader is lost as well and only the former one returns.
+/// In strict mode, a leader without any standby waits for the former leader by name. The former
+/// leader is recorded as synchronous because it has every acknowledged commit. The cluster
+/// therefore recovers if the new leader is also lost and only the former one returns.
 /// Spec: QC-14, QC-22.
 #[test]
 fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
@@ -222,7 +225,7 @@ fn the_former_leader_returns_when_the_next_one_is_lost_as_well() {
     assert_eq!(cluster.wait_writable(40), first);
     cluster.assert_holds(first, &acked);
     cluster.start(next);
-    // It may be counted on by its name before it streams.
+    // The node may be listed as synchronous by name before it streams.
     wait_until("the other one to follow", 60, || {
         synchronous(&cluster, first).len() == 1 && cluster.streaming_from(first).contains(&next)
     });

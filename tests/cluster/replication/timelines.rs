@@ -1,5 +1,5 @@
-//! Timelines whose numbers have two and three hexadecimal digits. PostgreSQL names its files by hexadecimal
-//! numbers, and writes decimal ones into them.
+//! Tests timelines whose IDs have two and three hexadecimal digits. PostgreSQL uses hexadecimal IDs
+//! in file names and decimal IDs inside the files.
 use std::fs;
 
 use serde_json::{Value, json};
@@ -11,12 +11,12 @@ use crate::provision::adopt::settle_in;
 use crate::provision::origin::tool;
 use crate::provision::rewind::{lacked, stop_sending};
 
-/// Rows of the history that the cluster keeps.
+/// Number of history rows that the cluster keeps.
 const KEPT: usize = 2;
 
-/// Three nodes: the first has data of its own on this timeline, and the others copy it.
+/// Starts three nodes. The first has existing data on `timeline`, and the other two copy it.
 fn adopted_on(timeline: u32) -> Option<Cluster> {
-    // The data has no other role.
+    // The existing data has only the superuser role.
     let login = json!({"username": "postgres", "password": PASSWORD});
     let file = json!({"bootstrap": {"dcs": {"max_timelines_history": KEPT}},
         "postgresql": {"authentication": {"replication": login, "rewind": login}}});
@@ -25,7 +25,7 @@ fn adopted_on(timeline: u32) -> Option<Cluster> {
     let data = cluster.nodes[0].data();
     let first_segment = format!("{timeline:08X}0000000000000010");
     tool("pg_resetwal", &["-D", &data.display().to_string(), "-l", &first_segment]);
-    // A standby asks for the history of its timeline, and pg_resetwal writes none.
+    // A standby requests the history file of its timeline, and pg_resetwal does not write one.
     let history = data.join(format!("pg_wal/{timeline:08X}.history"));
     let text = format!("{}\t0/10000000\tno recovery target specified\n", timeline - 1);
     fs::write(&history, text).expect("it can be written");
@@ -37,7 +37,7 @@ fn adopted_on(timeline: u32) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// One column of a table that `surus ctl` prints.
+/// Returns one column of a table that `surus ctl` prints.
 #[track_caller]
 fn column(cluster: &Cluster, k: usize, command: &str, name: &str) -> Vec<Value> {
     let (code, said) = cluster.ctl(k, &[command, "-f", "json"]);
@@ -46,12 +46,12 @@ fn column(cluster: &Cluster, k: usize, command: &str, name: &str) -> Vec<Value> 
     rows.iter().map(|row| row[name].clone()).collect()
 }
 
-/// Waits until all nodes are on a later timeline than `before`, and returns it. The way there is shown as PostgreSQL
-/// has written it down.
+/// Waits until all nodes are on a later timeline than `before`, and returns it. Asserts that the
+/// reported history matches PostgreSQL's history file.
 #[track_caller]
 fn later_than(cluster: &Cluster, before: u32) -> u32 {
     let leader = cluster.wait_settled(90);
-    // The control file names it after the checkpoint that follows a promotion.
+    // The control file shows the new timeline only after the checkpoint that follows a promotion.
     wait_until("a later timeline", 30, || cluster.timeline(leader) > before);
     let now = cluster.timeline(leader);
     let all = vec![json!(now); cluster.nodes.len()];
@@ -61,7 +61,7 @@ fn later_than(cluster: &Cluster, before: u32) -> u32 {
     let text = fs::read_to_string(file).expect("PostgreSQL has written it");
     let way = timeline_history::parse(&text).expect("it is whole");
     assert!(way.iter().any(|left| left.timeline == before), "{text}");
-    // The first one was left before the cluster was adopted.
+    // The first timeline switch happened before the cluster was adopted.
     let led = &way[1..];
     let last = led.iter().skip(led.len().saturating_sub(KEPT));
     let (timelines, positions): (Vec<Value>, Vec<Value>) =
@@ -77,8 +77,8 @@ fn insert(cluster: &Cluster, k: usize, id: u32) {
     cluster.nodes[k].column(&statement).expect("it takes writes");
 }
 
-/// The leader's machine fails with two rows that no other node has. It comes back by pg_rewind, and they
-/// are counted by its WAL.
+/// Fails the leader's machine while it has two unreplicated rows. The node rejoins with pg_rewind,
+/// and the lost commits are counted from its WAL.
 #[track_caller]
 fn lose_leader(cluster: &mut Cluster) {
     let old = cluster.leader();

@@ -1,6 +1,6 @@
-//! Unknown clients that open connections and never finish a request, beside health checks without a
-//! pause: no leader is lost for it, and balancers are answered throughout, also while the leader
-//! changes.
+//! Tests a flood of unauthenticated clients that open connections and never finish a request,
+//! concurrently with continuous health checks. The leader must not be lost, and load balancers must
+//! get responses throughout, even during a leader change.
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
 use std::os::fd::OwnedFd;
@@ -15,15 +15,16 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::stopwatch::Stopwatch;
 
-/// Connections that are held open to each node.
+/// Number of connections held open to each node.
 const CROWD: usize = 3_000;
-/// File descriptors for all of these connections, and for what else this process opens.
+/// File descriptors needed for all these connections and for everything else that this process
+/// opens.
 const DESCRIPTORS: u64 = 3 * CROWD as u64 + 1_000;
-/// Threads that ask one node.
+/// Number of health check threads per node.
 const ASKERS: usize = 2;
 const FLOOD: Duration = Duration::from_secs(10);
-/// Limit for 99 of 100 answers, besides the longest time for which the machine stands still. 50 ms are wanted (SEC-43);
-/// here one machine runs the crowd as well, and is busy.
+/// Limit for the 99th percentile of response time, in addition to the longest machine stall. The
+/// target is 50 ms (SEC-43), but here the same busy machine also generates the flood.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// One health check.
@@ -32,14 +33,14 @@ struct Check {
     node: usize,
     answered: Instant,
     took: Duration,
-    /// `None`: there was no answer.
+    /// The status code, or `None` if there was no response.
     code: Option<u16>,
 }
 
-/// The threads of both kinds, against all nodes.
+/// The flood threads and health check threads for all nodes.
 struct Load {
     over: Arc<AtomicBool>,
-    /// The most connections that were open to each node.
+    /// The peak number of open connections to each node.
     open: Vec<Arc<AtomicUsize>>,
     checks: Arc<Mutex<Vec<Check>>>,
     watch: Stopwatch,
@@ -67,13 +68,13 @@ impl Load {
         self.open.iter().all(|most| most.load(SeqCst) >= CROWD)
     }
 
-    /// Status code of the last check of this node.
+    /// Returns the status code of the last check of this node.
     fn latest(&self, node: usize) -> Option<u16> {
         let checks = self.checks.lock().expect("no thread panics");
         checks.iter().rev().find(|it| it.node == node)?.code
     }
 
-    /// The checks of this node that were answered, or failed, since then.
+    /// Returns the checks of this node that completed or failed after `since`.
     fn since(&self, node: usize, since: Instant) -> Vec<Check> {
         let checks = self.checks.lock().expect("no thread panics");
         checks.iter().filter(|it| it.node == node && it.answered > since).copied().collect()
@@ -89,8 +90,9 @@ impl Drop for Load {
     }
 }
 
-/// Holds unfinished requests open to one node, all from one address. The node closes most of them
-/// at once and the others after seconds: the oldest make room for new ones all the time.
+/// Holds incomplete requests open to one node, all from one address. The node closes most of them
+/// immediately and the rest after seconds, so the oldest connections are continually replaced by
+/// new ones.
 fn crowd(node: usize, port: u16, most: &AtomicUsize, over: &AtomicBool) {
     let mut held = VecDeque::new();
     while !over.load(SeqCst) {
@@ -112,11 +114,12 @@ fn half_open(last: u8, port: u16) -> Option<OwnedFd> {
     let at = |last: u8, port| SocketAddrV4::new([127, 0, 0, last].into(), port);
     bind(&socket, &at(last, 0)).ok()?;
     connect(&socket, &at(1, port)).ok()?;
-    send(&socket, b"GET /primary HT", SendFlags::NOSIGNAL).ok(); // it may be closed already
+    send(&socket, b"GET /primary HT", SendFlags::NOSIGNAL).ok(); // may already be closed
     Some(socket)
 }
 
-/// Checks without a pause; every hundredth needs a new connection, as each one of a balancer does.
+/// Runs health checks continuously. Every hundredth check opens a new connection, as each check of
+/// a load balancer does.
 fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
     let url = format!("http://{at}/primary");
     while !over.load(SeqCst) {
@@ -134,11 +137,12 @@ fn ask(node: usize, at: &str, checks: &Mutex<Vec<Check>>, over: &AtomicBool) {
     }
 }
 
-/// Fails at once where this process may not hold so many connections.
+/// Raises the file descriptor limit, and fails immediately if this process cannot hold enough
+/// connections.
 fn raise_limit() {
     surus::host::os::rlimit::raise_limit();
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    // The hard limit is for root to raise.
+    // Only root can raise the hard limit.
     let more = Rlimit { current: Some(DESCRIPTORS), maximum: Some(DESCRIPTORS) };
     assert!(
         limit >= DESCRIPTORS || setrlimit(Resource::Nofile, more).is_ok(),
@@ -146,7 +150,7 @@ fn raise_limit() {
     );
 }
 
-/// Fails unless each check was answered by one of `codes`, and nearly all of them soon.
+/// Asserts that every check returned one of `codes`, and that 99 percent of the checks were fast.
 #[track_caller]
 fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
     let failed = |check: &&Check| check.code.is_none_or(|code| !codes.contains(&code));
@@ -170,7 +174,8 @@ fn report(what: &str, checks: &[Check], codes: &[u16], watch: &Stopwatch) {
 /// Spec: SEC-43.
 #[test]
 fn a_crowd_costs_no_leader_and_no_health_check() {
-    // Shorter than the flood: a leader that it keeps from its lease is lost.
+    // The `ttl` is shorter than the flood, so a leader that cannot renew its lease during the flood
+    // is lost.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {
         return;
     };

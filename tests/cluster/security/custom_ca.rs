@@ -1,4 +1,4 @@
-//! Nodes whose certificates an authority of the operator's own has signed (SEC-18).
+//! Tests nodes whose certificates are signed by the operator's CA (SEC-18).
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -12,10 +12,10 @@ use super::identity::{described, raft_addr, run, stored_keys};
 use crate::authority::{Authority, KINDS};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
-/// The change of a node's file that gives it a certificate of this authority.
+/// Returns the configuration change that gives a node a certificate from this CA.
 fn certified(cluster: &Cluster, k: usize, by: &Authority, asks: bool) -> Value {
     let name = &cluster.nodes[k].name;
-    // Another one each time, as the node may still use the one of before.
+    // Use a new file each time, because the node may still be using the previous one.
     let file = format!("{name}-{}", cluster.began().elapsed().as_millis());
     let pair = by.sign(&file, &format!("URI:surus:e2e/{name}"), KINDS[0]);
     cluster.give_away(&pair.certfile);
@@ -24,7 +24,7 @@ fn certified(cluster: &Cluster, k: usize, by: &Authority, asks: bool) -> Value {
     json!({"raft": {"tls": {"certfile": pair.certfile, "keyfile": pair.keyfile, "cafile": cafile}}})
 }
 
-/// What a node answers to a process that knows the password and greets as this member.
+/// Returns a node's response to a process that knows the password and sends `hello`.
 fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: Pki) -> String {
     run(async {
         let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
@@ -48,8 +48,8 @@ fn answer(cluster: &Cluster, by: usize, hello: Hello, keys: &[PrivateKey], pki: 
     })
 }
 
-/// A certificate of the authority and a key that the log does not know; then the key of a member and a certificate of
-/// another authority.
+/// Tries a certificate from the CA with an unknown key, and then a member's key with a certificate
+/// from another CA.
 /// Spec: SEC-11, SEC-18.
 #[test]
 fn neither_a_certificate_nor_a_key_is_enough_alone() {
@@ -82,7 +82,8 @@ fn neither_a_certificate_nor_a_key_is_enough_alone() {
     assert_eq!(cluster.wait_settled(40), leader);
 }
 
-/// The recipe of docs/security.md: no daemon is restarted, and a renewal ends no connection.
+/// Follows the procedure in docs/security.md. No daemon is restarted, and a renewal closes no
+/// connection.
 /// Spec: SEC-18.
 #[test]
 fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
@@ -91,7 +92,7 @@ fn certificates_are_introduced_and_renewed_while_it_takes_writes() {
     let ours = Authority::new(&cluster.root(), "ours");
     let lost = || cluster.nodes.iter().map(|node| node.said("lost a peer")).sum::<usize>();
     let mut before = 0;
-    // They are shown; they are asked for; they are renewed.
+    // Three steps: present certificates, require them, renew them.
     for asks in [false, true, true] {
         before = lost();
         for (k, node) in cluster.nodes.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! What comes from outside and does not belong: bytes, nodes, data, requests.
+//! Tests invalid input from outside the cluster: garbage bytes, unknown nodes, foreign data and
+//! malformed requests.
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -111,7 +112,7 @@ fn a_port_in_use_is_named(cluster: &mut Cluster) {
     assert!(cluster.nodes[3].said("restapi.listen") > 0, "the sentence names the key");
 }
 
-/// A data directory that somebody else has made, as PostgreSQL's user.
+/// Creates a foreign data directory, owned by PostgreSQL's OS user.
 fn foreign_data(cluster: &Cluster, k: usize) {
     let data = cluster.nodes[k].data();
     fs::remove_dir(&data).expect("it is empty");
@@ -129,7 +130,8 @@ fn data_of_another_cluster_is_left_alone() {
     cluster.start(2);
     let control = cluster.nodes[2].data().join("global/pg_control");
     let before = fs::read(&control).expect("it is there");
-    // It looks again every two seconds, and is in another state for as long as that takes.
+    // The node inspects the data again every two seconds, and is in a different state while it
+    // does.
     let stands_aside = || {
         let dump = cluster.nodes[2].dump().unwrap_or_default();
         let node = dump["machines"].as_array().cloned().unwrap_or_default();
@@ -149,7 +151,7 @@ fn a_postgresql_of_somebody_else_is_left_alone() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
     foreign_data(&cluster, 0);
     let data = cluster.nodes[0].data().display().to_string();
-    // Nobody can tell what it is: it does not let us in.
+    // The server rejects all logins, so Surus cannot determine what it is.
     let hba = "local all all reject\nhost all all all reject\n";
     fs::write(cluster.nodes[0].data().join("pg_hba.conf"), hba).expect("it can be written");
     let options = format!(

@@ -1,4 +1,5 @@
-//! Somebody who knows the password, and has stolen the arbiter's key, speaks as the arbiter (SEC-9).
+//! Tests an attacker who knows the password, has stolen the arbiter's key, and impersonates the
+//! arbiter (SEC-9).
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -12,7 +13,8 @@ use surus::pure::consensus::message::PeerMessage;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
-/// Both other daemons are frozen, and their answers are forged: the guard stops PostgreSQL all the same.
+/// Both other daemons are frozen and their responses are forged. The guard must still stop
+/// PostgreSQL.
 /// Spec: SEC-9.
 #[test]
 fn forged_answers_keep_no_primary_alive() {
@@ -38,7 +40,7 @@ fn forged_answers_keep_no_primary_alive() {
     let over = Arc::new(AtomicBool::new(false));
     let end = over.clone();
     let forging = std::thread::spawn(move || forge(&holder, arbiter, &stolen, &end));
-    // Its daemon may start it again as a standby at once.
+    // The daemon may immediately restart the server as a standby.
     let is_gone = || cluster.nodes[leader].postmaster() != Some(primary);
     wait_until("the guard to stop PostgreSQL", 15, is_gone);
     over.store(true, SeqCst);
@@ -49,8 +51,9 @@ fn forged_answers_keep_no_primary_alive() {
     cluster.wait_settled(60);
 }
 
-/// Answers every renewal that may be until PostgreSQL is stopped, for two minutes at most, which is longer than that is
-/// waited for: if they counted, it would end all the same once no more of them came. True if it was connected at all.
+/// Acknowledges every possible renewal until PostgreSQL is stopped, for at most two minutes. That
+/// is longer than the test waits, because PostgreSQL would stop after the last forged response even
+/// if they were accepted. Returns true if a connection was ever established.
 fn forge(holder: &HostPort, arbiter: u64, stolen: &[PrivateKey], over: &AtomicBool) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -1,6 +1,6 @@
-//! Attacks from a node of the cluster: by an account without rights, and by a program that has a
-//! member's key and answers in its place. `forged`, `identity`, `encrypted` and `crowd` hold what
-//! else is tried on whole clusters.
+//! Tests attacks from a node of the cluster: by an unprivileged OS user, and by a process that has
+//! a member's key and impersonates it. The `forged`, `identity`, `encrypted` and `crowd` modules
+//! test further attacks on complete clusters.
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -26,10 +26,11 @@ use crate::harness::{http, process};
 
 const FLOOD: Duration = Duration::from_secs(10);
 
-/// The passwords in the nodes' files.
+/// The passwords in the nodes' configuration files.
 const SECRETS: [&str; 4] = [PASSWORD, "repl-geheim", "rewind-geheim", "raft-geheim"];
 
-/// All that this account can read of the nodes' files and processes, and the names of what it can change.
+/// Returns everything that this OS user can read from the nodes' files and processes, and the paths
+/// that it can modify.
 fn looked(account: &Account, root: &Path) -> (String, String) {
     let run = |script: &str, words: Vec<String>| {
         let mut shell = Program::new("sh");
@@ -43,8 +44,8 @@ fn looked(account: &Account, root: &Path) -> (String, String) {
     (read, run("find \"$0\" -writable -not -type l", Vec::new()))
 }
 
-/// The account looks while the cluster begins and a copy is made: at arguments, environments, logs,
-/// notes and sockets.
+/// The OS user inspects arguments, environments, log files, state files and sockets during
+/// bootstrap and a base backup.
 /// Spec: SEC-34.
 #[test]
 fn an_account_without_rights_finds_no_secret_and_no_way_in() {
@@ -95,11 +96,11 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
     let data = serde_json::to_vec(&proposal).expect("plain data");
     let whole_host = (1..20_000).map(|port| (port, Named::At(format!("127.0.0.1:{port}"))));
     vec![
-        // The last term that there can be: no member could be elected after it.
+        // The highest possible term, after which no member could be elected.
         raft_message(MessageType::MsgAppendResponse, (own, to), |message| {
             message.term = (1 << 48) - 1;
         }),
-        // An entry that fits into no message to the others.
+        // An entry that is too large for any message to the other members.
         raft_message(MessageType::MsgPropose, (own, to), |message| {
             message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
         }),
@@ -110,7 +111,8 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
     ]
 }
 
-/// Sends all attacks again and again, from the member's own address; true if it was ever connected.
+/// Sends all attack frames repeatedly from the member's address. Returns true if a connection was
+/// ever established.
 fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
@@ -136,18 +138,20 @@ fn floods(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)])
     })
 }
 
-/// Resident memory of a process in MiB.
+/// Returns the resident memory of a process in MiB.
 fn memory(pid: i32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
 }
 
-/// The leader goes on, the log takes what the operator wants, and the member comes back afterwards.
+/// The leader keeps its lease, the Raft log accepts the operator's changes, and the member rejoins
+/// afterwards.
 /// Spec: SEC-9.
 #[test]
 fn a_member_with_a_good_key_that_floods_costs_no_leader() {
-    // Shorter than the flood: a leader that it keeps from its lease is lost.
+    // The `ttl` is shorter than the flood, so a leader that cannot renew its lease during the flood
+    // is lost.
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 9, ..Spec::default() }) else {
         return;
     };

@@ -1,4 +1,5 @@
-//! Somebody greets as a member that is away (SEC-11), or that was removed (SEC-16); and keys change (SEC-15).
+//! Tests impersonation of a member that is down (SEC-11) or was removed (SEC-16), and key rotation
+//! (SEC-15).
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -8,7 +9,8 @@ use surus::pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
-/// What the log says of this node: raft id and description.
+/// Returns the Raft ID and member record of node `of`, according to the replicated state on node
+/// `by`.
 pub fn described(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
     let dump = cluster.nodes[by].dump().expect("it answers");
     let members = dump["cluster"]["members"].as_object().expect("members").clone();
@@ -17,13 +19,13 @@ pub fn described(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
     (id.parse().expect("a raft id"), member)
 }
 
-/// Where the others dial a node.
+/// Returns the address at which peers connect to a node.
 pub fn raft_addr(cluster: &Cluster, k: usize) -> HostPort {
     let at = &cluster.nodes[k].at;
     HostPort { host: at.host.clone(), port: at.raft }
 }
 
-/// The keys in a node's state directory; its daemon does not run.
+/// Returns the keys in the state directory of a node whose daemon is stopped.
 pub fn stored_keys(cluster: &Cluster, k: usize) -> Vec<PrivateKey> {
     SledLog::read_stopped(&cluster.nodes[k].state().join("log")).expect("it can be read").keys
 }
@@ -33,7 +35,8 @@ pub fn run<T>(work: impl Future<Output = T>) -> T {
     runtime.expect("a runtime").block_on(work)
 }
 
-/// Somebody who knows the password greets these nodes under this id and name, with these keys; the greeting.
+/// Connects to the nodes in `to` as a peer that knows the password, using the given ID, name and
+/// keys. Returns the connections and the `Hello` that was sent.
 async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (Peers, Hello) {
     let key = Key::stretch("raft-geheim", "service/e2e").expect("there is memory");
     let any = HostPort { host: "127.0.0.1".into(), port: 0 };
@@ -48,7 +51,8 @@ async fn greets(id: u64, name: &str, keys: &[PrivateKey], to: &[HostPort]) -> (P
     (peers, hello)
 }
 
-/// Asks these nodes for so many seconds to let this member in, or to dial it at another address.
+/// Sends join requests to the nodes for `seconds`, asking them to admit this member or to update
+/// its address.
 async fn asks(peers: &Peers, to: &[HostPort], (id, member): (u64, &Value), seconds: u64) {
     let message = json!({"join": {"id": id, "member": member}}).to_string().into_bytes();
     let began = Instant::now();
@@ -60,7 +64,8 @@ async fn asks(peers: &Peers, to: &[HostPort], (id, member): (u64, &Value), secon
     }
 }
 
-/// Greets these nodes as the member from another address, and asks them to take it over; whether one did.
+/// Impersonates the member from another address and asks the nodes to adopt that address. Returns
+/// true if any node did.
 fn takes_the_place(
     cluster: &Cluster,
     to: &[usize],
@@ -99,7 +104,7 @@ fn the_password_alone_gives_nobody_the_place_of_a_member_that_is_away() {
     assert_eq!(cluster.wait_settled(40), leader);
 }
 
-/// With its own key.
+/// The removed member uses its original key.
 /// Spec: SEC-16.
 #[test]
 fn a_removed_member_does_not_come_back_under_its_old_id() {
@@ -116,8 +121,8 @@ fn a_removed_member_does_not_come_back_under_its_old_id() {
     assert!(!takes_the_place(&cluster, &others, member, &keys), "it is a member again");
 }
 
-/// Whoever asks to be let in under a name that is taken is dialled, to be told so: then it greets with the address
-/// of a member, which must not count as gone.
+/// A node that asks to join under a name in use is dialed so that it can be rejected. It then
+/// announces the address of a member, which must not be treated as gone.
 /// Spec: SEC-9.
 #[test]
 fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
@@ -144,7 +149,8 @@ fn nobody_puts_a_member_aside_by_greeting_with_its_address() {
     assert!(is_connected(), "the leader does not know it any more");
 }
 
-/// One is down meanwhile, knows the old keys of the others, and comes back; then it gets another one too.
+/// One node is down during the rotation and rejoins knowing only the others' old keys. It then gets
+/// a new key too.
 /// Spec: SEC-15.
 #[test]
 fn keys_change_under_load_and_no_connection_is_lost() {

@@ -1,4 +1,4 @@
-//! TLS on the REST interface, with Patroni's keys.
+//! Tests TLS on the REST API, configured with Patroni's keys.
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::recorder::Recorder;
 
-/// A certificate for 127.0.0.1 that signs itself, with its key in the same file.
+/// Creates a self-signed certificate for 127.0.0.1, with its key in the same file.
 fn certificate(at: &Path) -> PathBuf {
     let (cert, key) = (at.join("rest.pem"), at.join("rest.key"));
     let made = Command::new("openssl")
@@ -48,7 +48,7 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
         serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|it| it["loop_wait"] == 2)
     });
 
-    // The same address, without a certificate of its own.
+    // Connect to the same address without a client certificate.
     let door = format!("https://{}", cluster.nodes[0].rest());
     let client = json!({"ctl": {"cacert": cert}, "restapi": null}).to_string();
     let file = cluster.root().join("client.yml");
@@ -70,8 +70,9 @@ fn rest_interface_speaks_tls_and_changes_need_a_client_certificate() {
     assert!(said.contains("Leader"), "the environment alone says whom to trust: {output:?}");
 }
 
-/// No certificate is configured, and all connections to the nodes are recorded: those from a node
-/// with its own file, and those from another host that knows one address.
+/// No certificate is configured, and all connections to the nodes are recorded. The client runs
+/// once on a node with its configuration file, and once as a remote host that knows only one
+/// address.
 /// Spec: SEC-21, SEC-28.
 #[test]
 fn no_password_of_the_rest_interface_travels_in_clear() {

@@ -1,4 +1,4 @@
-//! A Raft log that is compacted while a member is away, and daemons begin again meanwhile.
+//! Tests Raft log compaction while one member is down and the other daemons restart.
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
@@ -7,26 +7,28 @@ use surus::host::storage::raft_log::SledLog;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 
-/// Changes of one round. Each makes two entries, itself and the record of who asked for it: together more
-/// than those after which the log is compacted (`SNAPSHOT_EVERY`).
+/// Number of changes per round. Each change creates two entries (the change and its audit record),
+/// so a round exceeds the compaction threshold `SNAPSHOT_EVERY`.
 const CHANGES: usize = 1_300;
 
-/// Changes that are under way at once: they share a write of the log.
+/// Number of concurrent changes. Concurrent changes share one write to the Raft log.
 const CLIENTS: usize = 16;
 
-/// `SURUS_ALL=1` takes five, which are 13,000 entries.
+/// Returns the number of rounds. `SURUS_ALL=1` selects five, which create 13,000 entries.
 fn rounds() -> usize {
     if std::env::var_os("SURUS_ALL").is_some() { 5 } else { 1 }
 }
 
-/// Sets a key that makes entries, and nothing to do; again where it is refused, as without a majority.
+/// Sets a key that creates log entries but triggers no action. Retries if the change is rejected,
+/// for example without a quorum.
 #[track_caller]
 fn set(rest: &str, key: &str, value: usize) {
     let change = format!(r#"{{"{key}": {value}}}"#);
     wait_until("a change", 60, || matches!(http::patch(rest, "/config", &change), Some((200, _))));
 }
 
-/// One round of changes. In its middle the daemons of these nodes are killed and started, one after the other.
+/// Runs one round of changes. Halfway through, the daemons of the given nodes are killed and
+/// restarted one at a time.
 fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
     let done = AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -43,13 +45,14 @@ fn change_much(cluster: &mut Cluster, rest: &str, again: [usize; 2]) {
         for k in again {
             cluster.nodes[k].kill_daemon();
             cluster.start(k);
-            // Not before there is a majority again.
+            // Wait for a quorum before killing the next daemon.
             set(&cluster.nodes[k].rest(), "maximum_lag_on_failover", 100_000_000);
         }
     });
 }
 
-/// True when all nodes have applied the same entries, this last one included, and hold the same state by them.
+/// Returns true when all nodes have applied the same entries, including the change to `last`, and
+/// have the same state.
 fn agree(cluster: &Cluster, last: usize) -> bool {
     let state = |k: usize| cluster.nodes[k].dump().map(|dump| dump["cluster"].clone());
     let states: Option<Vec<Value>> = cluster.numbers().into_iter().map(state).collect();
@@ -59,7 +62,8 @@ fn agree(cluster: &Cluster, last: usize) -> bool {
     })
 }
 
-/// The entries that it lacks are gone: it gets a snapshot, and then takes over.
+/// The entries that the member lacks have been compacted. It receives a snapshot and then takes
+/// over.
 #[test]
 fn a_member_that_was_away_gets_a_snapshot_and_can_lead() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
@@ -68,12 +72,12 @@ fn a_member_that_was_away_gets_a_snapshot_and_can_lead() {
     cluster.nodes[away].kill();
     let rest = cluster.nodes[first].rest();
     (0..rounds()).for_each(|_| change_much(&mut cluster, &rest, [other, first]));
-    // A key of its own: a change that was given up may still be on its way.
+    // Use a separate key, because an abandoned change may still be in flight.
     set(&rest, "maximum_lag_on_syncnode", CHANGES);
     cluster.start(away);
     wait_until("one state everywhere", 60, || agree(&cluster, CHANGES));
 
-    // The restarts may have cost the first one the lead.
+    // The restarts may have changed the leader.
     let leader = cluster.wait_settled(60);
     let third = cluster.others(leader).into_iter().find(|k| *k != away).expect("there are three");
     cluster.nodes[third].kill();

@@ -1,7 +1,7 @@
-//! The daemon dies right after a record was written, at every step of the flows that make and
-//! change a cluster, and is started again: the flow resumes, nothing is done twice.
+//! Crashes the daemon right after a journal record is written, at every step of the flows that
+//! create and change a cluster. After a restart the flow must resume without repeating any work.
 //!
-//! Needs a debug build: only there the daemon knows SURUS_CRASH_AT.
+//! Requires a debug build, because only a debug daemon honors SURUS_CRASH_AT.
 use std::fs;
 use std::thread::JoinHandle;
 
@@ -9,13 +9,13 @@ use crate::admin::single_node::leads;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 
-/// Dies by a signal, as asked.
+/// Asserts that the daemon is terminated by a signal at the requested crash point.
 #[track_caller]
 fn crashes(cluster: &mut Cluster, k: usize, at: &str) {
     assert_eq!(cluster.nodes[k].wait_exit(60), None, "the daemon aborts at {at}");
 }
 
-/// Each daemon of this node dies at the next of these records; the last one lives.
+/// Starts the node's daemon once per record and lets it crash there, then starts it normally.
 #[track_caller]
 fn crash_at_each(cluster: &mut Cluster, k: usize, records: &[&str]) {
     for at in records {
@@ -25,9 +25,11 @@ fn crash_at_each(cluster: &mut Cluster, k: usize, records: &[&str]) {
     cluster.start(k);
 }
 
-/// Who crashes is decided by the cluster: the one that founds it.
+/// Checks that bootstrap survives crashes at `records`. The crashing node is the one that the
+/// cluster selects to bootstrap.
 fn creation_survives(nodes: usize, records: &[&str]) {
-    // Else the guard stops PostgreSQL before one of the daemons has renewed the lease, and the attempt has failed.
+    // With a shorter `ttl`, the guard would stop PostgreSQL before a restarted daemon renews the
+    // lease, and the attempt would fail.
     let spec = Spec { nodes, ttl_s: 60, ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };
     let counted = cluster.count_initdb();
@@ -72,7 +74,8 @@ fn replica_build_resumes_after_a_crash_at_any_step() {
     let writers = cluster.writers();
     let leader = cluster.leader();
     let replica = cluster.others(leader)[0];
-    // Each line is one build. Behind the start of PostgreSQL the next daemon may end it in another state.
+    // Each line is one build. Once PostgreSQL has started, the restarted daemon may finish the
+    // build from a different state.
     let builds: [&[&str]; 4] = [
         &["waiting", "checking", "clearing", "copying"],
         &["verifying", "starting"],
@@ -95,7 +98,8 @@ fn replica_build_resumes_after_a_crash_at_any_step() {
 
 #[test]
 fn promote_resumes_after_a_crash_at_any_step() {
-    // Else the guard stops a leader whose last commits are nowhere else.
+    // With a shorter `ttl`, the guard would stop a leader whose last commits are not replicated
+    // yet.
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let writers = cluster.writers();
     for state in ["arming", "promoting", "recording", "promoted"] {
@@ -115,7 +119,8 @@ fn promote_resumes_after_a_crash_at_any_step() {
     cluster.wait_same_rows();
 }
 
-/// The next daemon finished the stop and ended with code 0: its service manager left the node down.
+/// Otherwise the restarted daemon would finish the shutdown and exit with code 0, and its service
+/// manager would leave the node down.
 #[test]
 fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
     let Some(mut cluster) = Cluster::plan(Spec { nodes: 1, ..Spec::default() }) else { return };
@@ -132,8 +137,9 @@ fn a_stop_is_not_resumed_after_a_crash_at_any_step() {
     }
 }
 
-/// Switches over to this member, as often as it takes, until its daemon has ended. Another one leads where this one does
-/// not receive everything in time, and none does while the arbiter changes.
+/// Repeatedly requests a switchover to member `to` until its daemon has exited. A single request
+/// may not suffice: another member becomes leader if `to` does not receive all WAL in time, and
+/// none does while the arbiter changes.
 fn switch_over_until_it_ends(cluster: &mut Cluster, to: usize) {
     let mut asked: Option<JoinHandle<()>> = None;
     wait_until("the next leader's daemon to end", 180, || {
@@ -145,7 +151,7 @@ fn switch_over_until_it_ends(cluster: &mut Cluster, to: usize) {
     });
 }
 
-/// Asks in a thread of its own: who would give the answer, may die.
+/// Requests the switchover from a separate thread, because the responding daemon may crash.
 fn ask(cluster: &Cluster, from: usize, to: usize) -> JoinHandle<()> {
     let at = cluster.nodes[from].rest();
     let (from, to) = (&cluster.nodes[from].name, &cluster.nodes[to].name);

@@ -1,9 +1,9 @@
-//! Whole daemons whose disk refuses one call, any of those that change something: the daemon goes
-//! on or ends with a sentence, and its node comes back. Nothing acknowledged is lost, and no two
-//! nodes take writes.
+//! Tests complete daemons whose disk fails one arbitrary modifying system call. The daemon must
+//! continue or exit with an error message, and its node must recover. No acknowledged write is
+//! lost, and no two nodes accept writes.
 //!
-//! A life without a fault counts the calls in each of its parts. With `SURUS_ALL=1` each of them is
-//! refused, which takes long; else `SURUS_SEED` draws some for a few seconds.
+//! A run without faults counts the calls in each phase. With `SURUS_ALL=1` every call is failed in
+//! turn, which is slow. Otherwise calls are chosen randomly from `SURUS_SEED` for a few seconds.
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,22 +20,22 @@ use crate::harness::http;
 use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 
-/// The ways in which a call that changes something is refused, in turns.
+/// The ways in which a modifying call fails, used in rotation.
 const CHANGES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
-/// For how long calls are drawn.
+/// How long calls are chosen randomly.
 const SLICE: Duration = Duration::from_secs(6);
-/// The same with `SURUS_ALL`, where the calls are too many to refuse each.
+/// Like [`SAMPLING_TIME`], but for `SURUS_ALL` when there are too many calls to fail each one.
 const LONG_SLICE: Duration = Duration::from_secs(600);
-/// For how long a disk stays full.
+/// How long a disk stays full.
 const FULL: Duration = Duration::from_secs(2);
-/// Longest wait for a call that is to be refused.
+/// Maximum wait for the call that is to fail.
 const PART_MAX: Duration = Duration::from_secs(120);
 
-/// A part of the life of a node that is alone.
+/// A phase in the run of a single node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Part {
     Start,
-    /// A change of the settings, until it is in force.
+    /// A settings change, until it takes effect.
     Change,
     Restart,
     Stop,
@@ -73,7 +73,7 @@ fn lives(hows: &[How]) {
     walk(Some(site), calls, hows, |site, refused| {
         let mut site = site.or_else(Site::created)?;
         for (part, (at, how)) in LIFE.into_iter().zip(refused) {
-            // Without a start and a stop there is no next life.
+            // Always run the start and stop phases, because the next run depends on them.
             if at > 0 || matches!(part, Part::Start | Part::Stop) {
                 site.live(part, at, how);
             }
@@ -82,7 +82,7 @@ fn lives(hows: &[How]) {
     });
 }
 
-/// The disk of the leader, or of its successor. Promises P1, P2 and P7.
+/// Injects the failure into the disk of the leader or of its successor. Promises P1, P2 and P7.
 #[test]
 fn a_switchover_loses_nothing_whichever_call_is_refused() {
     let Some(mut site) = Site::of_three() else { return };
@@ -96,8 +96,9 @@ fn a_switchover_loses_nothing_whichever_call_is_refused() {
     });
 }
 
-/// Calls `live` with the calls to refuse in each part, which has so many. After a failure it goes
-/// on with another site: the walk is long, and all that it finds is wanted.
+/// Calls `run_phase` once per round with the call to fail in each phase. `calls` holds the number
+/// of calls per phase. After a failure it continues with a new cluster, because the search is slow
+/// and every finding is useful.
 fn walk<const N: usize>(
     mut site: Option<Site>,
     calls: [i64; N],
@@ -121,7 +122,8 @@ fn seed() -> u64 {
     std::env::var("SURUS_SEED").map_or(1, |seed| seed.parse().expect("SURUS_SEED is a number"))
 }
 
-/// Numbers of the calls to refuse in each part, 0 for none: every one, or drawn for a while.
+/// Returns, for each round, the number of the call to fail in each phase (0 for none). The rounds
+/// cover either every call or random calls for a limited time.
 fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item = [i64; N]>> {
     let is_whole = std::env::var_os("SURUS_ALL").is_some();
     if is_whole && each {
@@ -135,15 +137,16 @@ fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item 
     Box::new(draws.take_while(move |_| began.elapsed() < time))
 }
 
-/// A cluster whose daemons may be refused a call; its PostgreSQL servers and guards are not.
+/// A cluster whose daemons can have a system call fail. Its PostgreSQL servers and guards are not
+/// affected.
 struct Site {
     cluster: Cluster,
     disks: Vec<FailingDisk>,
-    /// Length of each node's log when its present daemon was started.
+    /// The length of each node's log file when its current daemon was started.
     logged: Vec<usize>,
-    /// Ids of the rows that were acknowledged.
+    /// The IDs of the acknowledged rows.
     acked: BTreeSet<u64>,
-    /// The last id that was given.
+    /// The last assigned ID.
     last: u64,
 }
 
@@ -161,7 +164,7 @@ impl Site {
         self.cluster.start(k);
     }
 
-    /// A node alone that has created its cluster, and was stopped.
+    /// Returns a single node that has bootstrapped its cluster and was then stopped.
     fn created() -> Option<Site> {
         let mut site = Site::plan(alone(json!({})))?;
         site.live(Part::Start, 0, How::Fails);
@@ -178,14 +181,14 @@ impl Site {
         Some(site)
     }
 
-    /// One part of a lone node's life, in which this call is refused (0: none). The number of
-    /// calls.
+    /// Runs one phase on a single node and fails call number `at` (0 for none). Returns the number
+    /// of calls.
     fn live(&mut self, part: Part, at: i64, how: How) -> i64 {
         let work_mem = self.next_work_mem();
         let (node, change) = (&self.cluster.nodes[0], settings(&work_mem));
         let (rest, before) = (node.rest(), node.postmaster());
         self.disks[0].refuse(at, how);
-        // Not waited for: the daemon may end before it answers.
+        // Send the request without waiting, because the daemon may exit before it responds.
         let asked = match part {
             Part::Change => {
                 Some(std::thread::spawn(move || http::patch(&rest, "/config", &change)))
@@ -223,8 +226,8 @@ impl Site {
         calls
     }
 
-    /// Waits until a part is done or the daemon has ended; a disk that is full has room again after
-    /// a while. The number of calls, and what was refused.
+    /// Waits until a phase is done or the daemon has exited. A full disk gets free space again
+    /// after a while. Returns the number of calls and a description of the failed call.
     fn outlast(
         &mut self,
         k: usize,
@@ -248,7 +251,7 @@ impl Site {
         let what = format!("{part}, call {at} of {calls}, {how:?}: {refused}");
         eprintln!("{what}");
         if at > 0 {
-            // A daemon that ends by it has mostly ended then.
+            // Give a daemon that exits because of the failure time to do so.
             std::thread::sleep(Duration::from_millis(300));
         }
         if !matches!(how, How::Ends) {
@@ -257,8 +260,9 @@ impl Site {
         (calls, what)
     }
 
-    /// A daemon that has ended did so by itself, and named the error at any time of its life: on a slow disk it ends
-    /// long after the call that was refused.
+    /// Asserts that the daemon did not panic and, if it exited, that it did so itself and logged
+    /// the error. The error may appear anywhere in this run's log, because on a slow disk the
+    /// daemon exits long after the failed call.
     fn assert_told(&mut self, k: usize, what: &str) {
         let (logged, node) = (self.logged[k], &mut self.cluster.nodes[k]);
         let log = node.log_text();
@@ -272,8 +276,8 @@ impl Site {
         }
     }
 
-    /// The node comes back by itself: a daemon that ended is started once, as systemd would,
-    /// and takes neither of its stores for damaged.
+    /// Asserts that the node recovers without intervention. A daemon that exited is restarted once,
+    /// as systemd would do, and must not treat either of its stores as damaged.
     fn comes_back(&mut self, k: usize, what: &str, mut is_back: impl FnMut(&Cluster) -> bool) {
         let mut starts = 0;
         wait_until(&format!("the node to come back after {what}"), 180, || {
@@ -290,8 +294,9 @@ impl Site {
         assert!(aside.is_none(), "{aside:?} after {what}");
     }
 
-    /// A lone node leads and has kept its promise. Its log takes a change, which reaches
-    /// PostgreSQL, and that takes a row and has all earlier ones.
+    /// Asserts that a single node leads again and that an acknowledged request took effect. A
+    /// further configuration change must reach PostgreSQL, which must accept a new row and still
+    /// have all earlier rows.
     fn leads_again(&mut self, what: &str, is_kept: impl Fn(&Cluster) -> bool) {
         let work_mem = self.next_work_mem();
         let (id, change, mut is_led) = (self.last, settings(&work_mem), false);
@@ -314,14 +319,14 @@ impl Site {
         assert!(lost.is_empty(), "rows {lost:?} are lost after {what}");
     }
 
-    /// A value that the last one differs from.
+    /// Returns a `work_mem` value that differs from the previous one.
     fn next_work_mem(&mut self) -> String {
         self.last += 1;
         format!("{}MB", 64 + self.last % 900)
     }
 
-    /// A switchover in which one call is refused, to the leader (0) or to its successor (1). The
-    /// number of calls of each.
+    /// Runs a switchover in which one call fails on the leader (`of` is 0) or on its successor
+    /// (`of` is 1). Returns the number of calls of each.
     fn switch_over(&mut self, of: usize, (at, how): (i64, How)) -> [i64; 2] {
         let leader = self.cluster.wait_settled(90);
         let mut next = None;
@@ -355,7 +360,8 @@ impl Site {
     }
 }
 
-/// From now on calls of this node's daemon below its directory may be refused.
+/// Enables fault injection for the system calls that this node's daemon makes on files in its
+/// directory.
 fn disk_of(cluster: &mut Cluster, k: usize) -> FailingDisk {
     let place = cluster.root().join(format!("disk{k}"));
     fs::create_dir(&place).expect("it is new");

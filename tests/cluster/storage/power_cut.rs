@@ -1,8 +1,8 @@
-//! Machines lose their power: what was not flushed is gone, under PostgreSQL's data as under the Raft log and the
-//! journal.
+//! Tests power failures. Unflushed writes are lost from PostgreSQL's data, the Raft log and the
+//! journal alike.
 //!
-//! Each node's directory lies on a disk of its own, which forgets at that moment whatever it was not told to keep. CI
-//! has time for the first entry of each list; SURUS_ALL takes them all.
+//! Each node's directory is on a separate disk, which discards all unsynced writes when the power
+//! is cut. CI runs only the first entry of each list. Setting SURUS_ALL runs all entries.
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -20,11 +20,13 @@ use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 
 const TTL_S: u32 = 6;
-/// Time from the first start within which power is cut, in ms: replicas are copied at its end.
+/// The window after the first start in which the power is cut, in milliseconds. The replicas are
+/// copied at the end of it.
 const CREATION_MS: u64 = 8_000;
 const SEEDS: [u64; 6] = [3, 4, 2, 8, 7, 5];
 const MOMENTS: [Moment; 3] = [Moment::Writes, Moment::ChangesLeader, Moment::CopiesReplica];
-/// Records of a creation, and whether the new data directory is whole by then.
+/// Journal records of a bootstrap, each with whether the new data directory is complete at that
+/// point.
 const CREATION: [(&str, bool); 8] = [
     ("cluster_init:identifying", true),
     ("bootstrap:starting", false),
@@ -36,7 +38,7 @@ const CREATION: [(&str, bool); 8] = [
     ("cluster_init:initialised", true),
 ];
 
-/// What the cluster does when all nodes lose their power.
+/// What the cluster is doing when all nodes lose power.
 #[derive(Clone, Copy, Debug)]
 enum Moment {
     Writes,
@@ -44,9 +46,9 @@ enum Moment {
     CopiesReplica,
 }
 
-/// A cluster whose nodes can lose their power.
+/// A cluster whose nodes can lose power.
 struct Machines {
-    // The first to go: the cluster removes its directories.
+    // Declared first so that the disks are dropped before the cluster removes its directories.
     disks: Vec<Loop>,
     cluster: Cluster,
 }
@@ -56,7 +58,8 @@ fn in_time<T>(all: &[T]) -> &[T] {
 }
 
 impl Machines {
-    /// Nothing runs yet. PostgreSQL and its tools flush what they write, which they do not in other tests.
+    /// Plans the cluster without starting it. Unlike in other tests, PostgreSQL and its tools sync
+    /// their writes.
     fn plan(nodes: usize) -> Option<Machines> {
         let parameters = json!({"fsync": "on", "min_wal_size": "32MB", "max_wal_size": "64MB"});
         let dcs = json!({"synchronous_mode": true, "postgresql": {"parameters": parameters}});
@@ -68,7 +71,8 @@ impl Machines {
         Some(Machines { disks, cluster })
     }
 
-    /// Three nodes that stream, with the table that the writers need.
+    /// Starts three nodes, waits until the replicas stream, and creates the table that the writers
+    /// need.
     fn settled() -> Option<Machines> {
         let mut machines = Machines::plan(3)?;
         (0..3).for_each(|k| machines.cluster.start(k));
@@ -77,13 +81,13 @@ impl Machines {
         Some(machines)
     }
 
-    /// Cuts the power of these nodes at the same moment.
+    /// Cuts the power of these nodes simultaneously.
     fn cut(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|k| self.disks[*k].cut_power().expect("it has power"));
         nodes.iter().for_each(|k| self.cluster.nodes[*k].kill());
     }
 
-    /// The power of these nodes is back, and their daemons start.
+    /// Restores the power of these nodes and starts their daemons.
     fn boot(&mut self, nodes: &[usize]) {
         for k in nodes {
             self.disks[*k].restore_power().expect("no process uses it");
@@ -91,8 +95,8 @@ impl Machines {
         }
     }
 
-    /// Waits until one of these daemons has ended after this record. Looks often: what any process flushes
-    /// meanwhile is not lost any more.
+    /// Waits until one of these daemons has crashed after `record`. Polls frequently, because
+    /// anything that a process flushes in the meantime would survive the power cut.
     #[track_caller]
     fn await_end(&mut self, nodes: &[usize], record: &str) {
         let began = Instant::now();
@@ -102,7 +106,7 @@ impl Machines {
         }
     }
 
-    /// The system identifier, which all nodes have.
+    /// Returns the system identifier, asserting that all nodes have the same one.
     #[track_caller]
     fn identifier(&self) -> Option<String> {
         let all = self.cluster.numbers().into_iter();
@@ -111,7 +115,7 @@ impl Machines {
         found.into_iter().next().flatten()
     }
 
-    /// Brings the cluster to this moment; returns the nodes that have power.
+    /// Brings the cluster to `moment` and returns the nodes that have power.
     fn come_to(&mut self, moment: Moment, within: impl FnOnce(u64) -> Duration) -> Vec<usize> {
         let leader = self.cluster.leader();
         let others = self.cluster.others(leader);
@@ -132,7 +136,8 @@ impl Machines {
         self.cluster.numbers()
     }
 
-    /// One node wrote at a time, and whatever was acknowledged is everywhere.
+    /// Asserts that only one node accepted writes at a time and that every acknowledged write is on
+    /// all nodes.
     #[track_caller]
     fn assert_whole(&self, writers: Writers) {
         let seen = writers.stop();
@@ -143,7 +148,7 @@ impl Machines {
 }
 
 impl Drop for Machines {
-    /// A disk stays mounted while a process uses it.
+    /// Kills all processes first, because a disk cannot be unmounted while a process uses it.
     fn drop(&mut self) {
         self.cluster.nodes.iter_mut().for_each(Node::kill);
     }
@@ -198,9 +203,8 @@ fn all_lose_power(seed: u64) {
     machines.assert_whole(writers);
 }
 
-/// What a step has written is on the disk before the record of the next one: what was lost would be taken for what was
-/// never written, and half a cluster for a whole one.
-/// Promises P3 and P6.
+/// Each step's writes must be durable before the next step's record is. Otherwise lost data would
+/// be treated as never written, and a partial cluster as complete. Promises P3 and P6.
 #[test]
 fn a_creation_goes_on_after_a_power_cut_at_any_record() {
     in_time(&CREATION).iter().for_each(|(record, is_whole)| creation_is_cut(record, *is_whole));
@@ -210,7 +214,7 @@ fn creation_is_cut(record: &str, is_whole: bool) {
     let Some(mut machines) = Machines::plan(1) else { return };
     machines.cluster.start_with(0, &[("SURUS_CRASH_AT", record)]);
     machines.await_end(&[0], record);
-    // Clients trust it by its file.
+    // Clients trust the node through this certificate file, so it must not change.
     let certificate = machines.cluster.nodes[0].state().join("rest.pem");
     let shown = fs::read(&certificate).expect("each node makes one");
     machines.cut(&[0]);
@@ -226,7 +230,7 @@ fn creation_is_cut(record: &str, is_whole: bool) {
     assert!(created.is_some() && (!is_whole || created == written), "{record}: {written:?}");
 }
 
-/// The system identifier in this node's data; its PostgreSQL does not run.
+/// Returns the system identifier in the data directory of a node whose PostgreSQL is stopped.
 fn identifier_on_disk(node: &Node) -> Option<String> {
     let mut command = Command::new(bin_dir()?.join("pg_controldata"));
     let output = command.env("LC_ALL", "C").arg(node.data()).output().ok()?;
@@ -254,7 +258,7 @@ fn a_copy_goes_on_after_a_power_cut_at_any_record() {
     machines.assert_whole(writers);
 }
 
-/// The leader loses its power, and all others while one of them is promoted.
+/// The leader loses power, and the other nodes lose power while one of them is being promoted.
 /// Promises P1, P2 and P6.
 #[test]
 fn a_promotion_goes_on_after_a_power_cut_at_any_record() {
@@ -267,7 +271,7 @@ fn a_promotion_goes_on_after_a_power_cut_at_any_record() {
         for k in &others {
             machines.cluster.nodes[*k].kill_daemon();
             machines.cluster.start_with(*k, &[("SURUS_CRASH_AT", &record)]);
-            // The leader keeps a majority.
+            // Restart the daemons one at a time, so that the leader keeps its quorum.
             std::thread::sleep(Duration::from_secs(2));
             assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
         }

@@ -1,4 +1,5 @@
-//! The disk that holds the Raft log and the journal hangs: nothing written there comes back.
+//! Tests a hang of the disk that holds the Raft log and the journal, so that no write to it
+//! completes.
 use std::time::{Duration, Instant};
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
@@ -6,10 +7,10 @@ use crate::harness::http;
 use crate::harness::state_disks::state_disks;
 use crate::stopwatch::Stopwatch;
 
-/// A machine that stands still for longer than this may cost a leader its lease, whatever its disks do.
+/// A machine stall longer than this may cost a leader its lease, regardless of its disks.
 const STILL_MAX: Duration = Duration::from_secs(3);
 
-/// The lease is extended without a disk, so the writes go on; the log goes on without this node.
+/// Renewing the lease needs no disk, so writes continue. The Raft log advances without this node.
 #[test]
 fn a_stuck_disk_costs_no_write_and_the_log_goes_on() {
     let spec = Spec::default();

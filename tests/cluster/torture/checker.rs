@@ -1,18 +1,21 @@
-//! What became of acknowledged writes: lost, doubled, reordered; and who wrote when.
+//! Checks whether acknowledged writes were lost, duplicated or reordered, and which node accepted
+//! writes when.
 //!
-//! A plain function of what the clients remember and what the cluster holds at the end. Two facts
-//! make its rules exact: replication keeps a prefix of the WAL, so a write that was done before a
-//! surviving one on the same timeline survives, too; and whoever begins to lead begins a timeline,
-//! so a timeline and a node name one reign, and reigns may not interleave.
+//! The check is a pure function of the clients' history and the cluster's final contents. Two facts
+//! make its rules exact. First, replication preserves a prefix of the WAL, so a write that
+//! completed before a surviving write on the same timeline also survives. Second, every new leader
+//! starts a new timeline, so a timeline and a node identify one leadership period, and these
+//! periods must not interleave.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::history::{Act, Entry, Final, Micros, Position};
 
-/// What was promised.
+/// The durability guarantee under test.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Mode {
-    /// At most so many bytes, besides what the leader wrote when nobody heard it any more.
+    /// At most `lag_max` bytes may be lost, in addition to what the leader wrote after it became
+    /// unreachable.
     Async {
         lag_max: u64,
     },
@@ -23,7 +26,7 @@ pub enum Mode {
 pub struct Rules {
     pub mode: Mode,
     pub ttl: Micros,
-    /// Pauses between two acknowledged writes that are shorter than this are none.
+    /// Gaps between two acknowledged writes that are shorter than this are ignored.
     pub pause: Micros,
 }
 
@@ -33,14 +36,14 @@ pub struct Report {
     pub unknown: usize,
     pub reads: usize,
     pub lost: usize,
-    /// Bytes of WAL between the end that survived and the last acknowledged write behind it, by
-    /// timeline.
+    /// For each timeline, the bytes of WAL between its surviving end and the last acknowledged
+    /// write beyond it.
     pub lost_bytes: BTreeMap<u32, u64>,
-    /// Read by somebody and gone later, although nobody was promised them.
+    /// The number of reads that returned an unacknowledged value that was later lost.
     pub withdrawn: usize,
-    /// Timelines that somebody wrote on, besides the first.
+    /// The number of timelines with writes, excluding the first.
     pub failovers: usize,
-    /// Timelines whose end is not in the cluster's history.
+    /// Timelines whose end is missing from the cluster's history.
     pub silent: Vec<u32>,
     pub not_writable: Micros,
     pub longest_pause: Micros,
@@ -62,7 +65,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// A node's time on a timeline.
+/// The period in which one node was the leader on one timeline.
 #[derive(Clone, Copy, Debug)]
 struct Reign {
     timeline: u32,
@@ -71,7 +74,7 @@ struct Reign {
     to: Micros,
 }
 
-/// Violations of one kind that are told in full.
+/// Maximum number of violations of one kind that are reported in detail.
 const TOLD_MAX: usize = 5;
 
 struct Checker<'a> {
@@ -84,7 +87,7 @@ struct Checker<'a> {
     report: Report,
 }
 
-/// Judges a run.
+/// Checks a run and returns the report.
 pub fn check(history: &[Entry], last: &Final, rules: Rules) -> Report {
     let mut set: BTreeMap<(usize, u64), Vec<u64>> = BTreeMap::new();
     for (client, seq, place) in &last.set {
@@ -153,7 +156,8 @@ impl Checker<'_> {
         self.report = report;
     }
 
-    /// No write of an earlier reign begins after one of a later reign was acknowledged.
+    /// Checks that no write of an earlier leadership period starts after a write of a later period
+    /// was acknowledged.
     fn one_writer(&mut self) {
         let mut first: BTreeMap<(u32, usize), Micros> = BTreeMap::new();
         for (entry, at) in self.acked() {
@@ -178,7 +182,7 @@ impl Checker<'_> {
         late.into_iter().for_each(|what| self.broken("two writers", what));
     }
 
-    /// Where the history that survived leaves this timeline.
+    /// Returns the LSN at which the surviving history branches off this timeline.
     fn end_of(&self, timeline: u32) -> u64 {
         let mut ends = self.last.ends.range(..=timeline);
         ends.next_back().map_or(u64::MAX, |(_, end)| *end)
@@ -206,7 +210,8 @@ impl Checker<'_> {
         }
     }
 
-    /// A write is lost though one that was sent after its answer, in the same reign, survives.
+    /// Reports each lost write for which a later write survives. A write is later if it was sent
+    /// after the lost write's response, in the same leadership period.
     fn holes(&mut self, lost: &[(Entry, Position)]) {
         let mut latest: BTreeMap<(u32, usize), Micros> = BTreeMap::new();
         for (entry, at) in self.acked().into_iter().filter(|(e, _)| self.survives(e)) {
@@ -221,8 +226,8 @@ impl Checker<'_> {
         }
     }
 
-    /// What the old leader wrote in its last ttl, nobody may have heard of; before that, the bound
-    /// holds.
+    /// Checks that losses stay within `lag_max`. Writes from the old leader's last `ttl` are
+    /// exempt, because the other members may not have known about them.
     fn losses_are_bounded(&mut self, lost: &[(Entry, Position)], lag_max: u64) {
         let mut last: BTreeMap<u32, Micros> = BTreeMap::new();
         for (entry, at) in self.acked() {
@@ -267,7 +272,8 @@ impl Checker<'_> {
         }
     }
 
-    /// What one client was promised in an order lies there in this order.
+    /// Checks that each client's acknowledged elements are stored in the order in which they were
+    /// acknowledged.
     fn order_of_the_set(&mut self) {
         let mut before: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let mut wrong = Vec::new();
@@ -284,7 +290,8 @@ impl Checker<'_> {
         wrong.into_iter().for_each(|what| self.broken("reordered", what));
     }
 
-    /// Versions follow each other, and acknowledged changes stand in the order of their answers.
+    /// Checks that versions are consecutive and that acknowledged changes are stored in the order
+    /// of their responses.
     fn order_of_the_register(&mut self) {
         let gaps: Vec<(u64, u64)> = self
             .last
@@ -311,7 +318,7 @@ impl Checker<'_> {
         self.grows(&swaps, "a change of the register");
     }
 
-    /// Each number is above all of those that were known when its question was sent.
+    /// Checks that no number is lower than any number that was known when its request was sent.
     fn grows(&mut self, numbers: &[(Micros, Micros, u64)], what: &str) {
         let mut known: Vec<(Micros, u64)> = numbers.iter().map(|(_, a, n)| (*a, *n)).collect();
         known.sort_unstable();
@@ -329,8 +336,9 @@ impl Checker<'_> {
         wrong.into_iter().for_each(|what| self.broken("went backwards", what));
     }
 
-    /// Whoever asks sees all that was promised before and survives. Asynchronously a leader may have
-    /// been without what another's return brings back, so only its own promises count there.
+    /// Checks that each read returns every earlier acknowledged write that survives. In
+    /// asynchronous mode a leader may have lacked writes that another node's return brings back, so
+    /// only the writes that this leader acknowledged are required.
     fn reads_of_the_set(&mut self) {
         let wanted = match self.rules.mode {
             Mode::Sync => vec![None],
@@ -339,7 +347,7 @@ impl Checker<'_> {
         wanted.into_iter().for_each(|reign| self.reads_within(reign));
     }
 
-    /// Every reign with the times of its first and its last acknowledged write.
+    /// Returns every leadership period with the times of its first and last acknowledged write.
     fn reigns(&self) -> Vec<Reign> {
         let mut reigns: BTreeMap<(u32, usize), (Micros, Micros)> = BTreeMap::new();
         for (entry, at) in self.acked() {
@@ -391,7 +399,8 @@ impl Checker<'_> {
         wrong.into_iter().for_each(|what| self.broken("read without what was promised", what));
     }
 
-    /// Reads and acknowledged changes that survive agree on one order; see `reads_of_the_set`.
+    /// Checks that reads and surviving acknowledged changes agree on one order. See
+    /// `check_set_reads`.
     fn reads_of_the_register(&mut self) {
         let wanted = match self.rules.mode {
             Mode::Sync => vec![None],
@@ -415,7 +424,7 @@ impl Checker<'_> {
         self.report.withdrawn = self.history.iter().filter(gone).count();
     }
 
-    /// Versions that survive, as they were set or read; by the order of the questions.
+    /// Returns the surviving versions as they were set or read, ordered by request time.
     fn versions_within(&self, reign: Option<Reign>) -> Vec<(Micros, Micros, u64)> {
         let during = |e: &Entry| {
             reign.is_none_or(|r| r.node == e.node && r.from < e.sent && e.answered < r.to)
@@ -435,8 +444,8 @@ impl Checker<'_> {
         numbers
     }
 
-    /// Timelines whose end the cluster's own history does not show: told, and no violation, as a
-    /// leader may die between its promotion and its row.
+    /// Records the timelines whose end is missing from the cluster's history. This is not a
+    /// violation, because a leader may die between its promotion and writing its history row.
     fn losses_are_reported(&mut self) {
         let ends = self.last.ends.keys().copied();
         let silent = |timeline: &u32| !self.last.reported.contains(timeline);

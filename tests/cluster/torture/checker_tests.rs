@@ -1,4 +1,4 @@
-//! A check that nobody has seen fail is no check: every violation, planted.
+//! Injects every kind of violation, to prove that the checker detects it.
 use std::collections::BTreeMap;
 
 use super::checker::{Mode, Report, Rules, check};
@@ -18,7 +18,8 @@ fn entry(client: usize, node: usize, sent_ms: u64, act: Act) -> Entry {
     Entry { client, node, sent: sent_ms * MS, answered: (sent_ms + 5) * MS, act }
 }
 
-/// Two clients; n1 writes on timeline 1 until n2 takes over on timeline 2 at LSN 1000.
+/// Returns a history with two writing clients. n1 writes on timeline 1 until n2 takes over on
+/// timeline 2 at LSN 1000.
 fn history() -> Vec<Entry> {
     let mut history = Vec::new();
     for seq in 1..=20u64 {
@@ -81,7 +82,8 @@ fn in_asynchronous_mode_the_last_writes_may_be_lost_and_no_others() {
         held.ends = BTreeMap::from([(1, end)]);
         held
     };
-    // What follows the gap renumbers itself in a real run; here only losses are looked at.
+    // In a real run the versions after the gap are renumbered, so only loss violations are checked
+    // here.
     let lost = |held: &Final, lag_max: u64, ttl: u64| {
         let rules = Rules { ttl: ttl * MS, ..rules(Mode::Async { lag_max }) };
         let report = check(&history(), held, rules);
@@ -131,7 +133,7 @@ fn two_writers_are_reported() {
     let mut held = held();
     held.set.push((7, 21, 21));
     caught(&check(&history, &held, rules(Mode::Sync)), "two writers");
-    // Two nodes on the same timeline, in turns.
+    // Two nodes alternate on the same timeline.
     let mut history = self::history();
     history.iter_mut().filter(|e| e.client == 7 && e.sent % 200_000 == 0).for_each(|e| e.node = 2);
     caught(&check(&history, &self::held(), rules(Mode::Sync)), "two writers");

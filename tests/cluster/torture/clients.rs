@@ -1,7 +1,8 @@
-//! Clients that write and read all the time, and remember what they were told.
+//! Clients that write and read continuously and record every response.
 //!
-//! One is bound to each node, so that two writable PostgreSQL at once are seen from outside by whoever
-//! asks them; the others go where writes are taken. Nothing they remember is in the cluster.
+//! One client is bound to each node, so that two concurrently writable servers are observed from
+//! outside. The other clients follow the writable node. The recorded history is stored outside the
+//! cluster.
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -14,14 +15,14 @@ use super::sql::{Refusal, Sql};
 
 const PAUSE: Duration = Duration::from_millis(15);
 const LIMIT: Duration = Duration::from_millis(2500);
-/// Clients that add to the set wherever they can.
+/// Number of clients that add to the set on whichever node accepts writes.
 const ROAMING: usize = 2;
 const SWAPPING: usize = 2;
 
 const POSITION: &str =
     "pg_walfile_name(pg_current_wal_insert_lsn()) || ' ' || pg_current_wal_insert_lsn()";
 
-/// The tables, made before anything happens to the cluster.
+/// Statements that create the tables before any fault is injected.
 pub const TABLES: &[&str] = &[
     "CREATE TABLE torture_set
        (client int, seq bigint, place bigint GENERATED ALWAYS AS IDENTITY)",
@@ -31,12 +32,12 @@ pub const TABLES: &[&str] = &[
     "INSERT INTO torture_steps VALUES (0, 0)",
 ];
 
-/// What all clients share.
+/// State shared by all clients.
 struct Common {
     nodes: Vec<Address>,
     began: Instant,
     stop: AtomicBool,
-    /// The node that acknowledged a write last.
+    /// The node that most recently acknowledged a write.
     writable: AtomicUsize,
     history: Mutex<Vec<Entry>>,
 }
@@ -73,7 +74,7 @@ impl Clients {
         self.common.began
     }
 
-    /// The node that acknowledged a write last.
+    /// Returns the node that most recently acknowledged a write.
     pub fn writable(&self) -> usize {
         self.common.writable.load(SeqCst)
     }
@@ -85,7 +86,7 @@ impl Clients {
         late.filter(|e| e.sent > since && e.written_at().is_some()).count()
     }
 
-    /// Ends all clients; what they remember, in the order of their questions.
+    /// Stops all clients and returns their history, ordered by request time.
     pub fn stop(mut self) -> Vec<Entry> {
         self.end();
         let mut history = std::mem::take(&mut *self.common.history.lock().expect("all ended"));
@@ -142,7 +143,8 @@ impl Client {
         self.sql.is_some()
     }
 
-    /// To where somebody was served last, or to the next node.
+    /// Disconnects. An unbound client switches to the node that last acknowledged a write, or else
+    /// to the next node.
     fn move_on(&mut self) {
         self.sql = None;
         if self.bound.is_none() {
@@ -172,7 +174,8 @@ impl Client {
         self.sql.as_ref().expect("it is connected").value(statement)
     }
 
-    /// After an answer that was none: the connection is left. True if nothing can have been done.
+    /// Handles a failed statement, usually by dropping the connection. Returns true if the
+    /// statement certainly had no effect.
     fn was_refused(&mut self, refusal: &Refusal) -> bool {
         let read_only = refusal.code.as_deref() == Some("25006");
         if !(read_only && self.bound.is_some()) {
@@ -202,7 +205,7 @@ impl Client {
         }
     }
 
-    /// Compares and sets, with the step in the same transaction.
+    /// Performs a compare-and-swap on the register and records the step in the same transaction.
     fn swap(&mut self) {
         let Some((_, from)) = self.read() else { return };
         self.seq += 1;
@@ -214,7 +217,7 @@ impl Client {
              RETURNING version || ' ' || {POSITION}"
         );
         match self.ask(&statement) {
-            Ok(None) => {} // somebody else was faster
+            Ok(None) => {} // another client won the race
             Ok(Some(text)) => {
                 let (version, at) = text.split_once(' ').expect("as it was asked for");
                 let version = version.parse().expect("a version is a number");
@@ -229,7 +232,7 @@ impl Client {
         }
     }
 
-    /// Version and stamp, as a server that takes writes shows them.
+    /// Reads the register's version and stamp from a server that accepts writes.
     fn read(&mut self) -> Option<(u64, u64)> {
         let statement = "SELECT version || ' ' || stamp FROM torture_register
                          WHERE NOT pg_is_in_recovery()";

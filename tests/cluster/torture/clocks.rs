@@ -1,7 +1,8 @@
-//! Time namespaces: every node's own CLOCK_BOOTTIME and CLOCK_MONOTONIC, days apart.
+//! Time namespaces that give every node a CLOCK_BOOTTIME and CLOCK_MONOTONIC that differ from the
+//! other nodes' by days.
 //!
-//! An offset can be chosen before the first process enters a namespace, and never again: clocks that
-//! jump under running processes are not to be had, reboots with other clocks are.
+//! An offset can be set only before the first process enters a namespace. Clock jumps under running
+//! processes therefore cannot be simulated, but reboots with different clocks can.
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -9,13 +10,13 @@ use super::disk::{run, text};
 
 const DAY_S: usize = 86_400;
 
-/// One namespace per node, kept by a file; gone when dropped.
+/// One time namespace per node, each kept alive by a file until this value is dropped.
 pub struct Clocks {
     files: Vec<PathBuf>,
 }
 
 impl Clocks {
-    /// Empty where the kernel has no time namespaces.
+    /// Creates the namespaces. The result is empty if the kernel has no time namespaces.
     pub fn make(nodes: usize, dir: &Path) -> Clocks {
         let mut clocks = Clocks { files: Vec::new() };
         for k in 0..nodes {
@@ -31,7 +32,7 @@ impl Clocks {
         clocks
     }
 
-    /// Words before a node's daemon.
+    /// Returns the arguments that precede a node's daemon command.
     pub fn prefix(&self, k: usize) -> Vec<String> {
         let enter =
             |file: &PathBuf| vec![String::from("nsenter"), format!("--time={}", file.display())];

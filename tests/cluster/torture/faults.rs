@@ -1,63 +1,64 @@
-//! What happens to the cluster, and when: all of it from one seed, before anything begins.
+//! The fault schedule of a run, generated in advance from one seed.
 use std::fmt;
 
 use surus::sim::engine::rng::Rng;
 
-/// Whom a fault hits.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Target {
-    /// Whoever acknowledged a write last when it injects.
+    /// The node that most recently acknowledged a write at the time of injection.
     Leader,
     Node(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// kill -9; somebody (systemd, usually) starts it again after the time.
+    /// `kill -9` of the daemon. It is restarted after the fault's duration, as systemd would do.
     KillDaemon,
     KillPostmaster,
     KillGuard,
-    /// All processes of the node at once.
+    /// Kills all processes of the node simultaneously.
     KillNode,
-    /// All processes of all nodes at once.
+    /// Kills all processes of all nodes simultaneously.
     KillAll,
-    /// SIGSTOP, and SIGCONT after the time; a guard goes on by itself.
+    /// SIGSTOP, followed by SIGCONT after the fault's duration. A guard resumes automatically.
     FreezeDaemon,
     FreezeGuard,
     FreezePostgres,
     FreezeNode,
-    /// Neither hears from the others nor is heard.
+    /// The node can neither send to nor receive from the other nodes.
     Isolate,
-    /// Is not heard, but hears.
+    /// The node can receive but not send.
     Mute,
-    /// Hears nobody, but is heard.
+    /// The node can send but not receive.
     Deaf,
-    /// From this node to the next one nothing gets through.
+    /// Packets from this node to the next node are dropped.
     CutOneWay,
-    /// The first nodes from this one on, without a majority, are apart from the rest.
+    /// A minority, starting with this node, is partitioned from the remaining nodes.
     Halves,
     /// The disk with the Raft log and the journal hangs.
     StallDisk,
-    /// The wall clock is set wrong, and right again after the time.
+    /// The wall clock is set wrong, and corrected after the fault's duration.
     JumpClock,
-    /// The data directory is moved aside under a running server, and back after the time if nothing
-    /// else has come to its place.
+    /// The data directory is moved aside under a running server. It is moved back after the fault's
+    /// duration unless new data has taken its path.
     MoveData,
-    /// PATCH of ttl and loop_wait, and of the usual ones after the time; other changes may come between.
+    /// A PATCH of `ttl` and `loop_wait`, which are reset after the fault's duration. Other changes
+    /// may occur in between.
     ChangeTimings,
-    /// SIGHUP to the daemon with another setting of PostgreSQL in its file.
+    /// SIGHUP to the daemon after changing a PostgreSQL setting in its configuration file.
     Reload,
-    /// The operator pauses the cluster, and resumes after the time: no leader is replaced
-    /// meanwhile.
+    /// The operator pauses the cluster and resumes it after the fault's duration. No leader is
+    /// replaced in between.
     Pause,
-    /// An orderly stop of the daemon, and a start after the time.
+    /// A clean shutdown of the daemon, followed by a start after the fault's duration.
     Stop,
     Switchover,
     RestartPostgres,
     Reinitialize,
 }
 
-/// How often each is drawn.
+/// The relative frequency of each fault.
 const WEIGHTS: &[(Fault, usize)] = &[
     (Fault::KillDaemon, 4),
     (Fault::KillPostmaster, 4),
@@ -90,7 +91,7 @@ pub struct Step {
     pub at_ms: u64,
     pub fault: Fault,
     pub target: Target,
-    /// After this it ends, if it is one that lasts.
+    /// The duration in milliseconds, for faults that have one.
     pub ms: u64,
 }
 
@@ -104,7 +105,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// The faults of so much time. They overlap: a majority may be gone for a while.
+/// Generates the faults up to `until_ms`. Faults overlap, so the quorum may be lost for a while.
 pub fn schedule(seed: u64, nodes: usize, ttl_ms: u64, until_ms: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     let mut steps = Vec::new();
@@ -137,7 +138,7 @@ fn target(rng: &mut Rng, nodes: usize) -> Target {
     if rng.in_thousand(550) { Target::Leader } else { Target::Node(rng.below(nodes)) }
 }
 
-/// A moment, about a ttl, or long.
+/// Returns a random duration that is brief, about one `ttl`, or long.
 fn lasts(rng: &mut Rng, ttl_ms: u64) -> u64 {
     match rng.below(4) {
         0 => rng.between(50, ttl_ms / 2),
@@ -146,14 +147,14 @@ fn lasts(rng: &mut Rng, ttl_ms: u64) -> u64 {
     }
 }
 
-/// What a change of timings that lasts so long sets ttl and loop_wait to, in s: longer and shorter
-/// than the usual ones.
+/// Returns the `ttl` and `loop_wait`, in seconds, that a timing change of this duration sets. The
+/// values range from below to above the defaults.
 pub fn timings_s(ms: u64) -> (u32, u32) {
     let drawn = u32::try_from(ms % 21).unwrap_or(0);
     (2 + drawn % 7, 1 + drawn % 3)
 }
 
-/// The longest ttl that is in force at any time of these steps.
+/// Returns the longest `ttl` that is effective at any time during these steps.
 pub fn longest_ttl_s(steps: &[Step], usual_s: u32) -> u32 {
     let changes = steps.iter().filter(|step| step.fault == Fault::ChangeTimings);
     changes.map(|step| timings_s(step.ms).0).max().unwrap_or(0).max(usual_s)

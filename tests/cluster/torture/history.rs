@@ -1,11 +1,11 @@
-//! What the clients asked for and what they were told, as they themselves remember it.
+//! The clients' record of their requests and the responses.
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Microseconds since the run began, of this machine's monotonic clock.
+/// Microseconds since the start of the run, on this machine's monotonic clock.
 pub type Micros = u64;
 
-/// Where in the WAL a primary was while it did something.
+/// The WAL position of a primary when it executed a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub timeline: u32,
@@ -13,7 +13,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Out of `pg_walfile_name()` and an LSN, with a blank between them.
+    /// Parses the result of `pg_walfile_name()` and an LSN, separated by a space.
     pub fn parse(text: &str) -> Option<Position> {
         let (file, lsn) = text.trim().split_once(' ')?;
         let timeline = u32::from_str_radix(file.get(..8)?, 16).ok()?;
@@ -21,25 +21,25 @@ impl Position {
     }
 }
 
-/// `0/3000060` as a number.
+/// Parses an LSN such as `0/3000060`.
 pub fn lsn_of(text: &str) -> Option<u64> {
     let (high, low) = text.trim().split_once('/')?;
     Some((u64::from_str_radix(high, 16).ok()? << 32) + u64::from_str_radix(low, 16).ok()?)
 }
 
-/// One thing that a client did. What was refused for certain leaves no entry.
+/// One operation of a client. An operation that was definitely rejected is not recorded.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Act {
-    /// An element was added to the set, and this was acknowledged.
+    /// An acknowledged addition of an element to the set.
     Added {
         seq: u64,
         at: Position,
     },
-    /// Nobody knows: no answer came, or one that does not say.
+    /// An addition with an unknown outcome, because the response was missing or inconclusive.
     MaybeAdded {
         seq: u64,
     },
-    /// The register had the stamp `from` and got the next version with the stamp `to`.
+    /// The register had the stamp `from` and advanced to the next version with the stamp `to`.
     Swapped {
         from: u64,
         to: u64,
@@ -54,7 +54,7 @@ pub enum Act {
         version: u64,
         stamp: u64,
     },
-    /// The highest element of every client.
+    /// A read of the set, with the highest element of each client.
     ReadSet {
         highest: BTreeMap<usize, u64>,
     },
@@ -70,7 +70,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Where an acknowledged write was done.
+    /// Returns the WAL position of an acknowledged write.
     pub fn written_at(&self) -> Option<Position> {
         match &self.act {
             Act::Added { at, .. } | Act::Swapped { at, .. } => Some(*at),
@@ -91,15 +91,15 @@ impl fmt::Display for Entry {
     }
 }
 
-/// What the cluster holds at the end, read from its leader.
+/// The final contents of the cluster, read from its leader.
 #[derive(Clone, Debug, Default)]
 pub struct Final {
-    /// Client, element, and the order in which the elements were put down.
+    /// The client, sequence number and insertion order of each element.
     pub set: Vec<(usize, u64, u64)>,
-    /// Version and stamp of every change of the register, in the order of versions.
+    /// The version and stamp of every change of the register, ordered by version.
     pub steps: Vec<(u64, u64)>,
-    /// Where each timeline of the leader's history ends; the last has no end.
+    /// The end LSN of each timeline in the leader's history, except the current timeline.
     pub ends: BTreeMap<u32, u64>,
-    /// Timelines whose end the cluster's own history shows to the operator.
+    /// The timelines whose end appears in the history that the cluster reports to operators.
     pub reported: Vec<u32>,
 }

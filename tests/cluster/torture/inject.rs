@@ -1,4 +1,4 @@
-//! Carries faults out on real processes, networks and disks, and takes them back.
+//! Injects faults into real processes, networks and disks, and reverts them.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
@@ -18,14 +18,14 @@ use super::wall_clock::{WallClocks, wrong_s};
 use super::{http, process};
 use crate::failover::moved_data_dir;
 
-/// Where a moved data directory lies meanwhile, in its node's directory.
+/// The name of a moved data directory within its node's directory.
 const ASIDE: &str = "moved-aside";
-/// Time for which a pause may outlast its end on a leader that is cut off.
+/// How long a partitioned leader may remain paused after the pause was lifted.
 const PAUSED_LONGER: Duration = Duration::from_secs(30);
-/// Delay after which the operator resumes again, if no node has done it.
+/// Delay before the resume request is repeated if no node has accepted it.
 const RESUMES_AGAIN_MS: u64 = 2_000;
 
-/// What is taken back later.
+/// A pending action that reverts a fault.
 #[derive(Clone, Debug)]
 enum Undo {
     Start(usize),
@@ -34,18 +34,18 @@ enum Undo {
     Thaw(usize),
     SetClock(usize),
     PutBack(usize),
-    /// The usual timings, asked for at this node.
+    /// Resets the timings through this node.
     UsualTimings(usize),
-    /// A pause, until a node has done it.
+    /// Lifts a pause. It is repeated until a node has accepted it.
     Resume(Arc<AtomicBool>),
 }
 
-/// What can be broken besides processes.
+/// The resources, other than processes, into which faults can be injected.
 pub struct Means {
     pub network: Network,
-    /// Empty where no disk can be frozen.
+    /// The state disks, or none if disks cannot be frozen.
     pub disks: Vec<Loop>,
-    /// `None` where they cannot be made.
+    /// The wall clocks, or `None` if they cannot be simulated.
     pub clocks: Option<WallClocks>,
 }
 
@@ -56,14 +56,14 @@ pub struct Torturer<'a> {
     began: Instant,
     due: BTreeMap<(Instant, u64), Undo>,
     ticket: u64,
-    /// Directions that are cut, and by how many faults.
+    /// The blocked directions, each with the number of faults that block it.
     cuts: BTreeMap<(usize, usize), usize>,
     stalled: BTreeSet<usize>,
-    /// Nodes whose daemon is wanted down.
+    /// The nodes whose daemon is intentionally down.
     down: BTreeSet<usize>,
-    /// Until this time a leader may still be paused.
+    /// The time until which a leader may still be paused.
     paused_until: Instant,
-    /// Daemons that ended without having been asked to.
+    /// The number of daemons that exited unexpectedly.
     pub ended: usize,
 }
 
@@ -91,7 +91,8 @@ impl<'a> Torturer<'a> {
         writeln!(self.log, "{line}").expect("the log can be written");
     }
 
-    /// Goes on until then: takes back what is due, and starts daemons that ended by themselves.
+    /// Runs until `then`, reverting faults that are due and restarting daemons that exited
+    /// unexpectedly.
     pub fn run_until(&mut self, then: Instant) {
         while Instant::now() < then {
             self.take_back(Instant::now());
@@ -221,7 +222,7 @@ impl<'a> Torturer<'a> {
         }
     }
 
-    /// kill -9 of the daemon, or of all that the node runs; it starts again later.
+    /// Sends SIGKILL to the daemon, or to all processes of the node, and schedules a restart.
     fn end(&mut self, k: usize, everything: bool, ms: u64) {
         if self.stalled.contains(&k) {
             return self.say("  not while its disk hangs: nothing there can be killed");
@@ -293,7 +294,8 @@ impl<'a> Torturer<'a> {
         self.later(ms, Undo::Thaw(k));
     }
 
-    /// Whoever writes there goes on writing until it is stopped; the checker looks for two at once.
+    /// Moves the data directory aside. A primary keeps writing until it is stopped, and the checker
+    /// detects concurrent writers.
     fn move_data(&mut self, k: usize, ms: u64) {
         if Instant::now() < self.paused_until {
             return self.say("  not in a pause: what a leader wrote unheard would be gone");
@@ -309,7 +311,7 @@ impl<'a> Torturer<'a> {
     fn put_back(&mut self, k: usize) {
         let node = &self.cluster.nodes[k];
         let (data, aside) = (node.data(), node.dir.join(ASIDE));
-        // An empty directory makes way; a new copy does not.
+        // The rename replaces an empty directory, but a new base backup is kept.
         let made = fs::read_dir(&data).is_ok_and(|mut all| all.next().is_some());
         if !made && fs::rename(&aside, &data).is_ok() {
             return;
@@ -324,7 +326,7 @@ impl<'a> Torturer<'a> {
         self.later(ms, Undo::SetClock(k));
     }
 
-    /// Without waiting for the answer; nobody may be there to give one.
+    /// Changes the timings without waiting for the response, because the node may be down.
     fn patch_timings(&mut self, k: usize, (ttl, loop_wait): (u32, u32)) {
         self.say(&format!("  ttl {ttl} s, loop_wait {loop_wait} s"));
         let body = json!({ "ttl": ttl, "loop_wait": loop_wait }).to_string();
@@ -335,8 +337,8 @@ impl<'a> Torturer<'a> {
         });
     }
 
-    /// A leader in a pause writes on while it is cut off, and brings these writes along when it is
-    /// back: the bound on what may be lost holds while it has its data.
+    /// Pauses the cluster. A paused leader keeps writing while partitioned and brings these writes
+    /// back when it rejoins, so the bound on lost writes holds only while it keeps its data.
     fn pause(&mut self, k: usize, ms: u64) {
         if self.cluster.nodes.iter().any(|node| node.dir.join(ASIDE).exists()) {
             return self.say("  not while data is away");
@@ -350,7 +352,7 @@ impl<'a> Torturer<'a> {
         self.later(ms, Undo::Resume(Arc::default()));
     }
 
-    /// Asks all nodes at once to resume, without waiting for them.
+    /// Sends a resume request to all nodes concurrently, without waiting for the responses.
     pub fn resume(&self, done: &Arc<AtomicBool>) {
         for at in self.cluster.nodes.iter().map(|node| node.rest()) {
             let done = done.clone();
@@ -363,7 +365,7 @@ impl<'a> Torturer<'a> {
         }
     }
 
-    /// PostgreSQL has something to take over, too.
+    /// Reloads the daemon's configuration, with a changed setting that PostgreSQL must also apply.
     fn reload(&mut self, k: usize, ms: u64) {
         let work_mem = format!("{}MB", 4 + ms % 4);
         self.cluster.edit(k, &json!({"postgresql": {"parameters": {"work_mem": work_mem}}}));
@@ -372,7 +374,7 @@ impl<'a> Torturer<'a> {
         }
     }
 
-    /// What an operator asks for, without waiting for the answer.
+    /// Sends an operator request without waiting for the response.
     fn ask(&mut self, fault: Fault, k: usize, leader: usize) {
         let name = &self.cluster.nodes[leader].name;
         let (path, body) = match fault {
@@ -387,7 +389,7 @@ impl<'a> Torturer<'a> {
         });
     }
 
-    /// All faults end now.
+    /// Reverts all faults immediately.
     pub fn heal(&mut self) {
         self.say("ALL FAULTS END");
         for undo in std::mem::take(&mut self.due).into_values() {
@@ -412,7 +414,7 @@ fn shown(undo: &Undo) -> String {
     }
 }
 
-/// Also when the run fails: nothing may be left that cannot be killed.
+/// Thaws disks and processes even if the run fails, so that no unkillable process remains.
 impl Drop for Torturer<'_> {
     fn drop(&mut self) {
         for k in std::mem::take(&mut self.stalled) {

@@ -1,9 +1,11 @@
-//! Torture of real clusters: daemons, PostgreSQL, networks and disks fail by a seed's plan while
-//! clients write, and a checker says what became of what they were promised.
+//! Torture tests of real clusters. Daemons, PostgreSQL, networks and disks fail according to a
+//! seeded plan while clients write, and a checker verifies what happened to the acknowledged
+//! writes.
 //!
-//! `scripts/torture MINUTES` runs it for longer; the tests run a short slice. Each node has a
-//! network namespace, a disk for its Raft log and journal, a time namespace (their CLOCK_BOOTTIME and
-//! CLOCK_MONOTONIC differ by days, and cannot jump), and a wall clock that is set wrong now and then.
+//! `scripts/torture MINUTES` runs for longer, while the tests run only briefly. Each node has a
+//! network namespace, a disk for its Raft log and journal, a time namespace, and a wall clock that
+//! is occasionally set wrong. The nodes' CLOCK_BOOTTIME and CLOCK_MONOTONIC differ by days and
+//! cannot jump.
 mod checker;
 mod checker_tests;
 mod clients;

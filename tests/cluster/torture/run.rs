@@ -1,4 +1,5 @@
-//! One run from beginning to end: a cluster, clients, faults, healing, and the judgement.
+//! One complete torture run: start a cluster and clients, inject faults, revert them, and check the
+//! result.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
@@ -24,23 +25,24 @@ use super::wall_clock::WallClocks;
 use super::{http, process};
 
 const TTL_S: u32 = 3;
-/// ttl and loop_wait of the cluster as it is brought up.
+/// The cluster's initial `ttl` and `loop_wait`, in seconds.
 pub const USUAL_S: (u32, u32) = (TTL_S, 1);
 const LAG_MAX: u64 = 131_072;
-/// After the faults have ended all must stream again within this time.
+/// All replicas must stream again within this many seconds after the faults are reverted.
 const BACK_S_MAX: u64 = 120;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub seconds: u64,
     pub nodes: usize,
-    /// `synchronous_mode` of the cluster.
+    /// The cluster's `synchronous_mode`.
     pub mode: SynchronousMode,
     pub seed: u64,
 }
 
 impl Settings {
-    /// Out of `minutes=10 mode=sync nodes=5 seed=7`; what is not said has its usual value.
+    /// Parses settings such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys keep their
+    /// defaults.
     pub fn parse(text: &str) -> Result<Settings, String> {
         let mode = SynchronousMode::Off;
         let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1 };
@@ -92,17 +94,19 @@ impl Settings {
     }
 }
 
-/// What a run came to; `None`: it cannot be done here.
+/// The result of a run.
 pub struct Outcome {
     pub report: Report,
     pub back: Option<Duration>,
     pub ended: usize,
-    /// Kept if there is anything to complain about.
+    /// The run's directory, which is kept if there are violations.
     pub dir: PathBuf,
 }
 
+/// Runs one torture test. Returns `None` if this environment does not support it.
+///
 /// # Panics
-/// When the cluster cannot even be brought up.
+/// Panics if the cluster cannot be started.
 pub fn torture(settings: &Settings) -> Option<Outcome> {
     println!("{settings:?}");
     let network = Network::make(settings.nodes)?;
@@ -112,7 +116,8 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     println!("{}", cluster.root().display());
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(90);
-    // Where this is refused, so are all orders among the faults, and nothing comes of them.
+    // If this request were rejected, all operator requests among the faults would be too, and they
+    // would have no effect.
     cluster.configure(leader, &json!({ "loop_wait": USUAL_S.1 }));
     make_tables(&cluster, leader);
     let clients = Clients::start(cluster.addresses(), leader);
@@ -137,7 +142,8 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     Some(Outcome { report, back, ended, dir })
 }
 
-/// With patience: where the first synchronous replica has only just begun, a commit waits for it.
+/// Creates the tables with a long timeout, because a commit waits for a synchronous standby that
+/// has only just started.
 fn make_tables(cluster: &Cluster, leader: usize) {
     let at = cluster.address(leader);
     let connect = Sql::connect(&at.host, at.postgresql, Duration::from_secs(20));
@@ -147,7 +153,8 @@ fn make_tables(cluster: &Cluster, leader: usize) {
     }
 }
 
-/// What can be broken here; every node gets clocks and a disk of its own.
+/// Sets up the fault targets available in this environment. Every node gets separate clocks and a
+/// separate disk.
 fn means(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> Means {
     let wall = WallClocks::make(cluster.nodes.len(), &cluster.root())
         .inspect_err(|why| eprintln!("no wall clock jumps: {why}"))
@@ -159,7 +166,8 @@ fn means(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> Means {
     Means { network, disks: state_disks(cluster).unwrap_or_default(), clocks: wall }
 }
 
-/// How long it took to come back after the faults, and how many daemons ended by themselves.
+/// Injects the scheduled faults. Returns the recovery time after they are reverted and the number
+/// of daemons that exited unexpectedly.
 fn torment(
     cluster: &mut Cluster,
     means: &Means,
@@ -179,7 +187,7 @@ fn torment(
     while healed.elapsed() < Duration::from_secs(BACK_S_MAX) {
         torturer.run_until(Instant::now() + Duration::from_millis(200));
         if is_paused(torturer.cluster) {
-            // The pause was ordered by a node that was frozen until now.
+            // The pause request was handled by a node that was frozen until now.
             torturer.resume(&Arc::default());
             torturer.run_until(Instant::now() + Duration::from_secs(1));
         } else if is_well(torturer.cluster) && clients.writes_since(healed) > 0 {
@@ -193,7 +201,8 @@ fn torment(
     (None, torturer.ended)
 }
 
-/// The one node that takes writes. All are asked at once, with patience: the machine is busy.
+/// Returns the only node that accepts writes. All nodes are queried concurrently with a long
+/// timeout, because the machine is busy.
 fn leader(cluster: &Cluster) -> Option<usize> {
     let answers: Vec<bool> = std::thread::scope(|scope| {
         let ask = |k: usize| {
@@ -206,7 +215,7 @@ fn leader(cluster: &Cluster) -> Option<usize> {
     leaders.next().filter(|_| leaders.next().is_none())
 }
 
-/// One node takes writes, and all others stream from it.
+/// Returns true if one node accepts writes and all other nodes stream from it.
 fn is_well(cluster: &Cluster) -> bool {
     let question = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'";
     leader(cluster).is_some_and(|leader| {
@@ -216,7 +225,7 @@ fn is_well(cluster: &Cluster) -> bool {
     })
 }
 
-/// True while a node shows the pause: until it ends no leader is replaced.
+/// Returns true while any node reports a pause, during which no leader is replaced.
 fn is_paused(cluster: &Cluster) -> bool {
     let seen = |k: usize| http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
     cluster.numbers().into_iter().any(|k| seen(k)["pause"] == true)
@@ -234,7 +243,7 @@ fn afterwards(cluster: &mut Cluster, back: Option<Duration>) -> Vec<String> {
     complaints
 }
 
-/// What the leader holds, and whether the others hold the same.
+/// Returns the leader's final contents and a violation for each node whose contents differ.
 fn final_state(cluster: &Cluster) -> (Final, Vec<String>) {
     let Some(leader) = leader(cluster) else {
         return (Final::default(), vec![String::from("nobody takes writes at the end")]);
@@ -253,7 +262,7 @@ fn final_state(cluster: &Cluster) -> (Final, Vec<String>) {
     (last_of(cluster, leader), unequal)
 }
 
-/// The number of rows and a sum over them.
+/// Returns the row counts and checksums of the tables.
 fn contents(cluster: &Cluster, k: usize) -> Option<String> {
     let rows = column(
         cluster,
@@ -264,7 +273,7 @@ fn contents(cluster: &Cluster, k: usize) -> Option<String> {
     rows.into_iter().next()
 }
 
-/// The first column of an answer that may be long.
+/// Returns the first column of a query that may be slow.
 fn column(cluster: &Cluster, k: usize, statement: &str) -> Vec<String> {
     let at = cluster.address(k);
     let sql = Sql::connect(&at.host, at.postgresql, Duration::from_secs(20)).ok();
@@ -288,7 +297,7 @@ fn last_of(cluster: &Cluster, leader: usize) -> Final {
     }
 }
 
-/// Where the timelines before this one end, as PostgreSQL's own history file says.
+/// Returns the end LSNs of the timelines before this one, according to PostgreSQL's history file.
 fn ends(data: &Path, timeline: u32) -> BTreeMap<u32, u64> {
     let file = data.join(format!("pg_wal/{timeline:08X}.history"));
     let text = fs::read_to_string(file).unwrap_or_default();
@@ -299,7 +308,7 @@ fn ends(data: &Path, timeline: u32) -> BTreeMap<u32, u64> {
     text.lines().filter_map(row).collect()
 }
 
-/// Timelines whose end `GET /history` shows.
+/// Returns the timelines whose end `GET /history` reports.
 fn reported(rest: &str) -> Vec<u32> {
     let rows = http::get_json(rest, "/history").unwrap_or_default();
     let first = |row: &serde_json::Value| row[0].as_u64().map(|timeline| timeline as u32);
@@ -311,7 +320,7 @@ fn panics(cluster: &Cluster) -> Vec<String> {
     panicked.map(|node| format!("the daemon of {} panicked", node.name)).collect()
 }
 
-/// An orderly end of all nodes, after which nothing may run.
+/// Shuts down all nodes cleanly and reports any process that is still running.
 fn stop(cluster: &mut Cluster) -> Vec<String> {
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
     let began = Instant::now();
@@ -331,7 +340,7 @@ fn stop(cluster: &mut Cluster) -> Vec<String> {
     complaints
 }
 
-/// For a person to look at.
+/// Writes the history and the final state to files for inspection.
 fn write_down(dir: &Path, history: &[Entry], last: &Final) {
     let mut text = String::new();
     for entry in history {
@@ -350,14 +359,15 @@ fn judged(settings: &Settings) {
     assert!(outcome.report.violations.is_empty(), "seed {}, kept in {dir}", settings.seed);
 }
 
-/// A short slice, as everything that must hold is run: with this seed eleven faults of ten kinds, most of them the
-/// leader's, and it is lost more than once.
+/// A short run for the regular test suite. This seed gives eleven faults of ten kinds, mostly on
+/// the leader, which is lost more than once.
 #[test]
 fn half_a_minute_of_torture_breaks_no_promise() {
     judged(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
 }
 
-/// SURUS_TORTURE="minutes=10 mode=sync nodes=5 seed=7", see scripts/torture.
+/// Runs with the settings in SURUS_TORTURE, such as "minutes=10 mode=sync nodes=5 seed=7". See
+/// scripts/torture.
 #[test]
 #[ignore = "as long as scripts/torture says"]
 fn torture_as_told() {
@@ -374,8 +384,8 @@ fn mistakes_in_settings_are_named() {
     }
 }
 
-/// An acknowledged commit is kept in both synchronous modes: it waited for one standby, or for any
-/// of several.
+/// Both synchronous modes must keep every acknowledged commit, because it waited for one standby or
+/// for any of several.
 #[test]
 fn each_mode_runs_as_it_is_called_and_is_judged_by_its_promise() {
     for (word, shown, judge) in [

@@ -1,4 +1,5 @@
-//! A wall clock for every node, which jumps under its running processes (`wall_clock.c`).
+//! A simulated wall clock for every node, which can jump while the node's processes run
+//! (`wall_clock.c`).
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::FileExt;
@@ -7,10 +8,10 @@ use std::process::{Command, Stdio};
 
 use super::disk::{run, text};
 
-/// By how many seconds a clock is set wrong: a moment, a minute, an hour, ten days.
+/// Clock offsets in seconds: two seconds, a minute, an hour and ten days, in both directions.
 const WRONG_S: [i64; 8] = [-864_000, -3_600, -60, -2, 2, 60, 3_600, 864_000];
 
-/// Which of them a number, drawn by a seed, stands for.
+/// Maps a seeded random number to one of the offsets.
 pub fn wrong_s(drawn: u64) -> i64 {
     WRONG_S[(drawn % WRONG_S.len() as u64) as usize]
 }
@@ -21,10 +22,10 @@ pub struct WallClocks {
 }
 
 impl WallClocks {
-    /// All right at first.
+    /// Creates the clocks, all initially correct.
     ///
     /// # Errors
-    /// Without a C compiler.
+    /// Returns an error if there is no C compiler.
     pub fn make(nodes: usize, dir: &Path) -> Result<WallClocks, String> {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/torture/wall_clock.c");
         let library = dir.join("wall_clock.so");
@@ -36,7 +37,7 @@ impl WallClocks {
         Ok(WallClocks { library, files })
     }
 
-    /// Words before a node's daemon.
+    /// Returns the arguments that precede a node's daemon command.
     pub fn prefix(&self, k: usize) -> Vec<String> {
         vec![
             String::from("env"),
@@ -45,9 +46,9 @@ impl WallClocks {
         ]
     }
 
-    /// The clock of this node is so many seconds from the machine's, from now on.
+    /// Sets the offset of this node's clock from the machine's clock, in seconds.
     pub fn set(&self, k: usize, wrong_s: i64) {
-        // In place: the processes have this very file mapped.
+        // Write in place, because the processes have this file mapped.
         let file = File::options().write(true).open(&self.files[k]).expect("the clock's file");
         file.write_all_at(&wrong_s.to_ne_bytes(), 0).expect("a clock is set");
     }
