@@ -1,10 +1,10 @@
-//! Certificates for tests, made by openssl: an authority, and what it signs.
-#![allow(dead_code)] // each of the tests needs a part
+//! Test certificates generated with openssl: a CA and the certificates that it signs.
+#![allow(dead_code)] // each test uses only a part
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Kinds of keys, as openssl has them.
+/// Key types in openssl's syntax.
 pub const KINDS: [&str; 4] = [
     "ec -pkeyopt ec_paramgen_curve:prime256v1",
     "ec -pkeyopt ec_paramgen_curve:secp384r1",
@@ -12,7 +12,7 @@ pub const KINDS: [&str; 4] = [
     "rsa:2048",
 ];
 
-/// An authority whose files lie in a directory, as do those that it signs.
+/// A CA whose files, and those of the certificates that it signs, are stored in one directory.
 pub struct Authority {
     dir: PathBuf,
     name: String,
@@ -42,7 +42,8 @@ impl Authority {
         self.dir.join(format!("{}.crt", self.name))
     }
 
-    /// A certificate with these alternative names, as openssl has them; `file` names its files.
+    /// Signs a certificate with these subject alternative names, in openssl's syntax. `file` is the
+    /// base name of its files.
     pub fn sign(&self, file: &str, names: &str, kind: &str) -> Pair {
         let (name, at) = (&self.name, self.dir.join(file));
         fs::write(at.with_extension("ext"), format!("subjectAltName={names}\n")).expect("written");

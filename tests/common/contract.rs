@@ -1,17 +1,18 @@
-//! The contract of a node's operations: what each demands and leaves behind, held by the simulated world
-//! and by the real one alike. A difference between the two is a fault that no simulated run can find.
+//! The contract of a node's operations: the preconditions and effects of each. Both the simulated
+//! and the real operations must satisfy it, because no simulation run can detect a difference
+//! between the two.
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::operation::{
     Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,
 };
 use surus::pure::problem::Problem;
 
-/// One node without flows, which holds the lease; its data directory is empty at the beginning.
+/// One node without flows that holds the lease. Its data directory is initially empty.
 pub trait Site {
-    /// Does one operation to its end.
+    /// Runs one operation to completion.
     async fn execute(&mut self, operation: Operation) -> Result<Report, Problem>;
 
-    /// The epoch of the lease.
+    /// Returns the epoch of the lease.
     fn epoch(&self) -> u64;
 }
 
@@ -47,7 +48,8 @@ async fn position(site: &mut impl Site, operation: Operation) -> (u32, u64) {
     }
 }
 
-/// Every clause, on one life of a data directory: created, written, stopped, promoted, moved aside.
+/// Checks every clause over the lifecycle of one data directory: created, written, stopped,
+/// promoted and moved aside.
 pub async fn holds(site: &mut impl Site) {
     nothing_is_there(site).await;
     a_cluster_is_created(site).await;
@@ -122,7 +124,7 @@ async fn a_primary_is_guarded(site: &mut impl Site) {
         matches!(found.data, DataDirectory::Present { was_primary: true, clean: true, .. });
     assert!(is_clean && !found.postmaster_alive, "{found:?}");
     done(site, Operation::DisarmGuard).await;
-    done(site, Operation::LeaveSynchronousSet).await; // no commit waits for it
+    done(site, Operation::LeaveSynchronousSet).await; // no commit waits for this node
     refused(site, primary(epoch), "the guard was disarmed").await;
 }
 
@@ -131,7 +133,7 @@ async fn a_standby_is_promoted(site: &mut impl Site) {
     done(site, standby()).await;
     let found = inspected(site).await;
     assert!(found.postmaster_alive && !found.running_as_primary, "{found:?}");
-    done(site, Operation::StopStreaming).await; // it receives nothing
+    done(site, Operation::StopStreaming).await; // the standby has no upstream
     refused(site, Operation::Promote { timeline: 0 }, "without a guard").await;
     done(site, Operation::DisarmGuard).await;
     done(site, Operation::ArmGuard { epoch }).await;

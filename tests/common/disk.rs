@@ -1,5 +1,5 @@
-//! A disk that a test may cut off or freeze.
-#![allow(dead_code)] // each test uses its part
+//! A disk that a test can power off or freeze.
+#![allow(dead_code)] // each test uses only a part
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Time for killed processes to close their files.
+/// Time allowed for killed processes to close their files.
 const CLOSED_MAX: Duration = Duration::from_secs(60);
 
-/// A file system in a file, on a loop device; unmounted when dropped.
+/// A file system in an image file on a loop device. It is unmounted on drop.
 pub struct Loop {
     device: String,
     pub mount: PathBuf,
@@ -29,7 +29,8 @@ pub fn text(path: &Path) -> &str {
 }
 
 impl Loop {
-    /// With direct I/O: what the file system wrote to its device is in the file, nothing else.
+    /// Attaches and mounts the image with direct I/O, so that the file contains exactly what the
+    /// file system wrote to its device.
     pub fn attach(image: &Path, mount: PathBuf) -> Result<Loop, String> {
         fs::create_dir_all(&mount).map_err(|e| e.to_string())?;
         let device = run("losetup", &["--direct-io=on", "--show", "-f", text(image)])?;
@@ -40,13 +41,14 @@ impl Loop {
 }
 
 impl Loop {
-    /// Whoever writes here waits, and cannot even be killed, until the result is dropped.
+    /// Freezes the file system until the result is dropped. Processes that write to it block and
+    /// cannot be killed.
     pub fn freeze(&self) -> Result<Frozen<'_>, String> {
         self.stall()?;
         Ok(Frozen(self))
     }
 
-    /// The same until [`Loop::thaw`].
+    /// Like [`Loop::freeze`], but lasts until [`Loop::thaw`] is called.
     pub fn stall(&self) -> Result<(), String> {
         run("fsfreeze", &["-f", text(&self.mount)]).map(|_| ())
     }
@@ -55,20 +57,22 @@ impl Loop {
         run("fsfreeze", &["-u", text(&self.mount)]).map(|_| ())
     }
 
-    /// Its machine loses power: what was not flushed is gone, and every call fails until the power is back.
+    /// Simulates a power failure. Unflushed writes are lost, and every call fails until power is
+    /// restored.
     pub fn cut_power(&self) -> Result<(), String> {
         // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH
         const SHUTDOWN: u32 = 0x8004_587d;
         let how: u32 = 2;
         let root = File::open(&self.mount).map_err(|e| e.to_string())?;
-        // SAFETY: the call reads one number, which outlives it.
+        // SAFETY: the ioctl reads one integer, which outlives the call.
         match unsafe { libc::ioctl(root.as_raw_fd(), SHUTDOWN as _, &raw const how) } {
             0 => Ok(()),
             _ => Err(format!("EXT4_IOC_SHUTDOWN: {}", io::Error::last_os_error())),
         }
     }
 
-    /// The file system is what its disk has. Kill the processes that use it before.
+    /// Remounts the file system with only what reached the disk. Kill the processes that use it
+    /// first.
     pub fn restore_power(&self) -> Result<(), String> {
         let began = Instant::now();
         while let Err(why) = run("umount", &[text(&self.mount)]) {
@@ -81,23 +85,24 @@ impl Loop {
     }
 }
 
-/// Gives this thread, and whatever it starts, mounts of its own. Where a process of another test had a copy of a mount,
-/// the file system would not end with it, and the next mount would be the same dead one.
+/// Moves this thread, and the processes that it starts, into a new mount namespace. If a process of
+/// another test held a copy of a mount, unmounting would not release the file system, and the next
+/// mount would reuse the shut-down instance.
 pub fn own_mounts() -> Result<(), String> {
-    // SAFETY: a plain system call.
+    // SAFETY: the system call takes no pointers.
     if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
         return Err(format!("no mounts of its own: {}", io::Error::last_os_error()));
     }
     run("mount", &["--make-rslave", "/"]).map(|_| ())
 }
 
-/// A disk of 64 MB below `home` whose power can be cut; `None`, and loudly, where there are no loop devices. Call it
-/// before other threads are started.
+/// Creates a 64 MB disk under `home` whose power can be cut. Prints a notice and returns `None` if
+/// loop devices are unavailable. Call this before starting other threads.
 pub fn disk_with_power(home: &Path) -> Option<Loop> {
     large_disk_with_power(home, 64)
 }
 
-/// As [`disk_with_power`], of this size.
+/// Like [`disk_with_power`], but with the given size.
 pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
     let image = home.join("image");
     let disk = own_mounts()
@@ -106,7 +111,8 @@ pub fn large_disk_with_power(home: &Path, megabytes: u64) -> Option<Loop> {
     or_skipped(disk, "no power can be cut here")
 }
 
-/// What could be had. Where it could not, the test is skipped, unless SURUS_REQUIRE_LOOP is set.
+/// Returns the value of `result`. On an error the test is skipped, or fails if SURUS_REQUIRE_LOOP
+/// is set.
 pub fn or_skipped<T>(had: Result<T, String>, otherwise: &str) -> Option<T> {
     let skipped = |why: &String| {
         assert!(std::env::var_os("SURUS_REQUIRE_LOOP").is_none(), "{why}");
@@ -130,7 +136,7 @@ impl Drop for Loop {
     }
 }
 
-/// An empty ext4 file system of this size in a file.
+/// Creates an image file of this size with an empty ext4 file system.
 pub fn make_image(image: &Path, megabytes: u64) -> Result<(), String> {
     File::create(image).and_then(|f| f.set_len(megabytes << 20)).map_err(|e| e.to_string())?;
     run("mkfs.ext4", &["-q", "-F", "-E", "lazy_itable_init=0", text(image)]).map(|_| ())

@@ -1,30 +1,31 @@
-//! A disk that refuses one process: its n-th call that changes something fails (`failing_disk.c`).
+//! Disk fault injection for one process: its n-th modifying system call fails (`failing_disk.c`).
 //!
-//! Calls by rustix go past the C library, and are not seen: see Cargo.toml.
-#![allow(dead_code)] // each test uses its part
+//! Calls that rustix makes directly bypass the C library and are not intercepted. See Cargo.toml.
+#![allow(dead_code)] // each test uses only a part
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What becomes of the call.
+/// How the selected call fails.
 #[derive(Clone, Copy, Debug)]
 #[repr(i64)]
 pub enum How {
-    /// The process ends just before it, as by kill -9.
+    /// The process is terminated just before the call, as by `kill -9`.
     Ends = 1,
-    /// It fails with EIO.
+    /// The call fails with EIO.
     Fails = 2,
-    /// Every call that needs room fails with ENOSPC from this one on; if it is a write, half of its
-    /// bytes still fit.
+    /// This call and every later call that needs disk space fail with ENOSPC. If this call is a
+    /// write, half of its bytes are still written.
     IsFull = 3,
-    /// The call fails with EMFILE; only calls that open something count, for reading too.
+    /// The call fails with EMFILE. Only calls that open a file are counted, including opens for
+    /// reading.
     NoDescriptor = 4,
 }
 
 pub const EVERY: [How; 4] = [How::Ends, How::Fails, How::IsFull, How::NoDescriptor];
 
-/// Place of the refused call's name in the page.
+/// Offset of the failed call's name in the shared page.
 const TOLD_AT: usize = 64;
 
 pub struct FailingDisk {
@@ -33,7 +34,8 @@ pub struct FailingDisk {
 }
 
 impl FailingDisk {
-    /// Its files lie in `dir`, open to the accounts that daemons run as. Needs a C compiler.
+    /// Builds the library and the shared page in `dir`, accessible to the OS users that run the
+    /// daemons. Requires a C compiler.
     pub fn make(dir: &Path) -> FailingDisk {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/failing_disk.c");
         let library = dir.join("failing_disk.so");
@@ -48,15 +50,16 @@ impl FailingDisk {
         FailingDisk { library, page }
     }
 
-    /// The one that refuses calls of this process, which was started with its variables.
+    /// Returns the instance that controls the current process, which must have been started with
+    /// its environment variables.
     pub fn present() -> FailingDisk {
         let named = |name: &str| PathBuf::from(std::env::var_os(name).expect("it is told"));
-        // The library has taken itself out of the environment.
+        // The library has removed itself from the environment, so derive its path from the page's.
         let page = named("FAILING_PAGE");
         FailingDisk { library: page.with_file_name("failing_disk.so"), page }
     }
 
-    /// The variables of a process whose changes below `dir` are counted.
+    /// Returns the environment variables for a process whose changes under `dir` are counted.
     pub fn variables(&self, dir: &Path) -> [(&'static str, PathBuf); 3] {
         [
             ("LD_PRELOAD", self.library.clone()),
@@ -65,7 +68,7 @@ impl FailingDisk {
         ]
     }
 
-    /// Counts anew, and refuses this call; 0: none.
+    /// Resets the counter and makes call number `at` fail (0 for none).
     pub fn refuse(&self, at: i64, how: How) {
         let numbers = [at, how as i64, 0].map(i64::to_ne_bytes).concat();
         let page = File::options().write(true).open(&self.page).expect("it was made");
@@ -73,7 +76,8 @@ impl FailingDisk {
         page.write_all_at(&numbers, 0).expect("it can be written");
     }
 
-    /// The calls of this process that change something below `dir`, with their paths, in their order; none is refused.
+    /// Runs `process` without injecting a failure, and returns its modifying calls under `dir` in
+    /// order, with their paths.
     pub fn calls_of(&self, process: &mut Command, dir: &Path) -> Vec<String> {
         let notes = self.page.with_extension("notes");
         fs::write(&notes, "").expect("it can be written");
@@ -84,13 +88,14 @@ impl FailingDisk {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// How many calls of that kind there were since then.
+    /// Returns the number of matching calls since the counter was reset.
     pub fn seen(&self) -> i64 {
         let bytes = fs::read(&self.page).expect("it was made");
         i64::from_ne_bytes(bytes[16..24].try_into().expect("eight bytes"))
     }
 
-    /// The first call that was refused since then, with its path; empty where none was.
+    /// Returns the first failed call since the reset, with its path, or an empty string if there
+    /// was none.
     pub fn refused(&self) -> String {
         let bytes = fs::read(&self.page).expect("it was made");
         let told = bytes[TOLD_AT..].split(|byte| *byte == 0).next().unwrap_or_default();

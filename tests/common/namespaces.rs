@@ -1,8 +1,9 @@
-//! Tests that need a network, processes or mounts of their own.
+//! Support for tests that need a network, PID or mount namespace.
 use std::process::Command;
 
-/// What could be had. Where it could not, the test is skipped. It fails if SURUS_REQUIRE_POSTGRES is set and this
-/// machine can make namespaces: then something else is wrong.
+/// Returns the value of `result`. On an error the test is skipped. It fails instead if
+/// SURUS_REQUIRE_POSTGRES is set and this machine can create namespaces, because the error then has
+/// another cause.
 pub fn or_skipped<T>(had: Result<T, String>, otherwise: &str) -> Option<T> {
     let skipped = |why: &String| {
         let is_required = std::env::var_os("SURUS_REQUIRE_POSTGRES").is_some() && can_be_made();
@@ -12,7 +13,7 @@ pub fn or_skipped<T>(had: Result<T, String>, otherwise: &str) -> Option<T> {
     had.inspect_err(skipped).ok()
 }
 
-/// As `scripts/test` asks it.
+/// Returns true if namespaces can be created, using the same check as `scripts/test`.
 fn can_be_made() -> bool {
     let spaces = ["--pid", "--net", "--mount", "--fork", "true"];
     Command::new("unshare").args(spaces).status().is_ok_and(|status| status.success())

@@ -1,8 +1,8 @@
-//! Ports for servers that start later. A port that is free now may be given to another test before then: so each process
-//! takes blocks of ports, and keeps them for as long as it lives.
+//! Allocates ports for servers that start later. A port that is free now could be given to another
+//! test in the meantime, so each process reserves blocks of ports for its lifetime.
 //!
-//! A process holds a block by a socket that is bound to its name: an abstract one, which is no file
-//! and ends with the process.
+//! A process holds a block by binding an abstract Unix socket named after it. Such a socket has no
+//! file and is released when the process exits.
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
@@ -10,17 +10,17 @@ use std::sync::Mutex;
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// Ports of one block.
+/// Number of ports in one block.
 const BLOCK: u16 = 100;
-/// First port of the first block. The blocks lie below the range of outgoing connections (from
-/// 32768 on), and below the ports that some tests name themselves.
+/// The first port of the first block. The blocks are below the ephemeral port range (from 32768)
+/// and below the fixed ports that some tests use.
 const FIRST: u16 = 10_000;
 const BLOCKS: u16 = 180;
 
-/// The blocks of this process, and what is left of the last one.
+/// The blocks held by this process, and the unused ports of the last one.
 static OWN: Mutex<(Vec<UnixListener>, Vec<u16>)> = Mutex::new((Vec::new(), Vec::new()));
 
-/// `count` free ports, in ascending order; no other process is given them.
+/// Returns `count` free ports in ascending order. No other process gets the same ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
     let mut own = OWN.lock().expect("no thread panics");
     let (held, left) = &mut *own;

@@ -1,4 +1,4 @@
-//! A port that passes connections on and keeps what clients send, as an eavesdropper on the network could.
+//! A TCP proxy that records what clients send, as an eavesdropper on the network could.
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Passes connections on to this port of the same host.
+    /// Starts a proxy to port `to` on the same host.
     pub fn start(to: u16) -> Recorder {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("it listens").port();
@@ -31,7 +31,7 @@ impl Recorder {
         Recorder { port, sent }
     }
 
-    /// All that clients have sent until now, in small letters.
+    /// Returns everything that clients have sent so far, in lowercase.
     pub fn sent(&self) -> String {
         let sent = self.sent.lock().expect("whole");
         String::from_utf8_lossy(&sent).to_ascii_lowercase()

@@ -1,18 +1,18 @@
-//! A stopwatch that stands still with the machine: for tests of what has to happen within a time. A busy machine may give
-//! no thread a turn for seconds, which is no fault of what is tested.
-#![allow(dead_code)] // each test uses its part
+//! A stopwatch that excludes machine stalls, for tests with time limits. A busy machine may
+//! schedule no thread for seconds, which is not a defect of the code under test.
+#![allow(dead_code)] // each test uses only a part
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use rustix::process::setpriority_process;
 
-/// Pause between two looks at the clock.
+/// Interval between two clock samples.
 const STEP: Duration = Duration::from_millis(5);
-/// Time by which a look is usually late, at most.
+/// The normal maximum scheduling delay of a sample.
 const USUAL: Duration = Duration::from_millis(20);
 
-/// Time in ms without a turn.
+/// Stall times in milliseconds.
 #[derive(Default)]
 struct Standstill {
     all: AtomicU64,
@@ -21,17 +21,19 @@ struct Standstill {
 
 pub struct Stopwatch {
     began: Instant,
-    /// Its thread ends when this is gone.
+    /// The stall counters. The sampling thread exits when they are dropped.
     seen: Arc<Standstill>,
 }
 
 impl Stopwatch {
-    /// Stands still while a usual thread gets no turn.
+    /// Starts a stopwatch that excludes the time in which a normal-priority thread is not
+    /// scheduled.
     pub fn start() -> Stopwatch {
         Stopwatch::with(|| ())
     }
 
-    /// Stands still only while a thread gets no turn that goes before all others, as that of a guard does.
+    /// Starts a stopwatch that excludes only the time in which a highest-priority thread, like the
+    /// guard's, is not scheduled.
     pub fn urgent() -> Stopwatch {
         Stopwatch::with(|| {
             setpriority_process(None, -20).ok();
@@ -54,24 +56,24 @@ impl Stopwatch {
         watch
     }
 
-    /// Time since the start, without that in which it stood still.
+    /// Returns the time since the start, excluding stalls.
     pub fn elapsed(&self) -> Duration {
         let all = self.began.elapsed();
         all.saturating_sub(Duration::from_millis(self.stood_still_ms()))
     }
 
-    /// Time for which it stood still, in ms.
+    /// Returns the total stall time in milliseconds.
     pub fn stood_still_ms(&self) -> u64 {
         self.seen().all.load(SeqCst)
     }
 
-    /// The longest time for which it stood still without a break.
+    /// Returns the longest single stall.
     pub fn longest(&self) -> Duration {
         Duration::from_millis(self.seen().longest.load(SeqCst))
     }
 
     fn seen(&self) -> &Standstill {
-        // The thread that counts it has to have a turn first.
+        // Let the sampling thread run first, so that it records any stall in progress.
         std::thread::sleep(4 * STEP);
         &self.seen
     }

@@ -1,12 +1,13 @@
-//! Holds a process still as a debugger does. SIGSTOP does not do for a guard, which has the kernel continue it.
+//! Stops a process with ptrace, as a debugger does. SIGSTOP does not work on a guard, which has the
+//! kernel resume it.
 
-/// A process that stands still until this is dropped, on the thread that made it.
+/// A process that stays stopped until this value is dropped. Drop it on the thread that created it.
 pub struct Traced(i32);
 
 impl Traced {
-    /// Stops a descendant of this process that has one thread.
+    /// Stops a single-threaded descendant of this process.
     pub fn stop(pid: i32) -> Traced {
-        // SAFETY: plain system calls that take no memory of ours.
+        // SAFETY: these system calls access no memory of this process.
         unsafe {
             for request in [libc::PTRACE_SEIZE, libc::PTRACE_INTERRUPT] {
                 let done = libc::ptrace(request, pid, 0usize, 0usize);
@@ -20,7 +21,8 @@ impl Traced {
 
 impl Drop for Traced {
     fn drop(&mut self) {
-        // SAFETY: as above; for a process that has ended it fails.
+        // SAFETY: the call accesses no memory of this process. It fails harmlessly if the traced
+        // process has exited.
         unsafe { libc::ptrace(libc::PTRACE_DETACH, self.0, 0usize, 0usize) };
     }
 }
