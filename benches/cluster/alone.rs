@@ -1,4 +1,4 @@
-//! The part of a switchover that is PostgreSQL's own: its shutdown and its promotion, with nothing between the two.
+//! Measures PostgreSQL's share of a switchover: a shutdown followed immediately by a promotion.
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ use super::{process, told, under_writes};
 const STEP: Duration = Duration::from_millis(1);
 const STOP_MAX: Duration = Duration::from_secs(60);
 
-/// Changes the primary by signals, while the cluster is paused and its daemons stand still. The cluster is of no use
-/// afterwards.
+/// Changes the primary with signals while the cluster is paused and its daemons are frozen. The
+/// cluster is unusable afterwards.
 pub fn switchover(mut cluster: Cluster) -> String {
     let (code, said) = cluster.ctl(0, &["pause", "--wait"]);
     assert_eq!(code, 0, "{said}");

@@ -1,4 +1,5 @@
-//! What a cluster costs: processor, memory and log entries when idle, and a copy of a member.
+//! Measures the cost of a cluster: CPU, memory and Raft log entries when idle, and the time to
+//! build a replica.
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -10,17 +11,18 @@ use super::process;
 use super::sql::{PASSWORD, Sql};
 
 const IDLE: Duration = Duration::from_secs(60);
-/// Time between two looks at the lease.
+/// Interval between two polls of the lease.
 const LOOK: Duration = Duration::from_millis(20);
-/// Rows of the replica build's table; about 1 GiB on disk.
+/// Number of rows in the replica build's table, about 1 GiB on disk.
 const BIG_ROWS: u32 = 950_000;
-/// Moves the permanent slots, as their consumers would; nothing is written where there are none.
+/// Advances the permanent slots as their consumers would. It writes nothing if there are no such
+/// slots.
 const CONSUME: &str = "WITH moved AS (INSERT INTO acked SELECT 0, 0 FROM pg_replication_slots \
         WHERE slot_name LIKE 'tool%' LIMIT 1 RETURNING id) \
     SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) \
         FROM pg_replication_slots WHERE slot_name LIKE 'tool%'";
 
-/// CPU and memory of the daemons and guards, PostgreSQL apart.
+/// Measures the CPU and memory use of the daemons and guards, excluding PostgreSQL.
 pub fn idle(cluster: &mut Cluster) -> String {
     let commit = |cluster: &Cluster| {
         cluster.nodes[0].dump().and_then(|dump| dump["raft"]["commit"].as_u64()).unwrap_or(0)
@@ -35,7 +37,7 @@ pub fn idle(cluster: &mut Cluster) -> String {
     let per_node = cpu_ticks(cluster).into_iter().zip(before).zip(cluster.numbers());
     let told: Vec<String> = per_node
         .map(|((after, before), k)| {
-            let percent = (after - before) as f64 / (IDLE.as_secs() as f64); // 100 ticks a second
+            let percent = (after - before) as f64 / (IDLE.as_secs() as f64); // 100 ticks per second
             let pss: u64 = of_surus(cluster, k).into_iter().map(pss_kib).sum();
             format!("{percent:.2} % of a core, {:.1} MiB", pss as f64 / 1024.0)
         })
@@ -43,7 +45,7 @@ pub fn idle(cluster: &mut Cluster) -> String {
     format!("{}; {entries} log entries in {} s", told.join("; "), IDLE.as_secs())
 }
 
-/// How near a leader comes to the end of its lease while clients write as fast as they can.
+/// Measures how close a leader comes to lease expiry while clients write as fast as they can.
 pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
     let (leader, load) = (cluster.leader(), Load::start(cluster));
     let until = Instant::now() + Duration::from_secs(60 * minutes);
@@ -76,7 +78,8 @@ fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let fields: Vec<i64> =
             stat.rsplit(')').next().unwrap_or_default().split(' ').flat_map(str::parse).collect();
-        // Fields 14 and 15 of proc(5): user and system time; ten numbers stand before them.
+        // Fields 14 and 15 in proc(5) are user and system time. Ten numeric fields precede them
+        // here.
         fields.iter().skip(10).take(2).sum::<i64>() as u64
     };
     cluster.numbers().into_iter().map(|k| of_surus(cluster, k).into_iter().map(of).sum()).collect()
@@ -88,7 +91,8 @@ fn pss_kib(pid: i32) -> u64 {
     line.and_then(|line| line.trim().trim_end_matches(" kB").trim().parse().ok()).unwrap_or(0)
 }
 
-/// An emptied member comes back, beside pg_basebackup alone, before and after it.
+/// Measures the rebuild of a wiped member, compared with a plain pg_basebackup run before and after
+/// it.
 pub fn replica_build(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let member = cluster.others(leader)[0];

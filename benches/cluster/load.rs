@@ -1,4 +1,4 @@
-//! Clients that write without a pause, wherever the leader is.
+//! Clients that write continuously to the current leader.
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -12,20 +12,20 @@ const CLIENTS: usize = 8;
 const LIMIT: Duration = Duration::from_secs(5);
 const WRITE: &str = "INSERT INTO load VALUES (repeat('x', 200))";
 
-/// The beginning of a commit that was acknowledged, and its time.
+/// The start time and duration of an acknowledged commit.
 type Commit = (Instant, Duration);
 
-/// Clients at work.
+/// The running clients.
 pub struct Load {
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<Vec<Commit>>>,
 }
 
-/// Commits of all clients together.
+/// Commit statistics over all clients.
 pub struct Figures {
     pub per_second: f64,
     pub median: Duration,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile of commit latency.
     pub p99: Duration,
 }
 
@@ -42,7 +42,8 @@ impl Load {
         Load { stop, clients }
     }
 
-    /// Ends the clients; commits of the first `warm_up` do not count.
+    /// Stops the clients and returns their statistics, excluding commits from the initial `warm_up`
+    /// period.
     pub fn stop(self, warm_up: Duration) -> Figures {
         self.stop.store(true, SeqCst);
         let all: Vec<Commit> =

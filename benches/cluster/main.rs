@@ -1,11 +1,12 @@
-//! How long real clusters take, and what they cost when idle. The figures of the README that are
-//! about Surus come from here:
+//! Measures the timing of real clusters and their cost when idle. The README's figures for Surus
+//! come from this benchmark:
 //!
 //!     cargo bench --bench cluster -- [--ttl SECONDS] [--mode MODE] [--slots N] [--runs N] [SCENARIO…]
 //!
-//! Three nodes on this machine, a writer per node; a pause is the longest time between two
-//! acknowledged writes, whichever node took them. Nothing is asserted but that nothing is lost twice.
-#![allow(dead_code)] // the tests' harness offers more than is used here
+//! It runs three nodes on this machine with one writer per node. A pause is the longest time
+//! between two acknowledged writes on any node. Lost writes and overlapping writers are reported,
+//! not asserted.
+#![allow(dead_code)] // only part of the test harness is used here
 
 #[path = "../../tests/common/disk.rs"]
 mod disk;
@@ -35,34 +36,36 @@ use writers::Seen;
 
 #[derive(Parser)]
 struct Arguments {
-    /// Seconds; the shortest is 2, and without it Surus's own times count
+    /// Lease ttl in seconds (minimum 2); Surus's default timings apply if omitted
     #[arg(long)]
     ttl: Option<u32>,
     /// `synchronous_mode`: off, on or quorum
     #[arg(long, default_value = "off")]
     mode: String,
-    /// Permanent physical slots
+    /// Number of permanent physical slots
     #[arg(long, default_value_t = 0)]
     slots: usize,
-    /// PostgreSQL's `fsync`; `off` leaves its part of the disk's time out
+    /// PostgreSQL's `fsync`; `off` excludes PostgreSQL's share of the disk time
     #[arg(long, default_value = "on")]
     fsync: String,
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// Length of full_load
+    /// Duration of the full_load scenario in minutes
     #[arg(long, default_value_t = 1)]
     minutes: u64,
-    /// The daemon that is measured, instead of this build's
+    /// The daemon binary to measure instead of this build's
     #[arg(long)]
     program: Option<PathBuf>,
-    /// bring_up, switchover, switchover_loaded, postmaster_kill, daemon_kill, node_death, node_death_loaded,
-    /// daemon_freeze, idle, full_load, replica_build, quorum, postgresql_alone; all of them unless some are named
+    /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
+    /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
+    /// quorum, postgresql_alone
     scenarios: Vec<String>,
     #[arg(long, hide = true)]
     bench: bool,
 }
 
-/// What is measured: its name, whether it is repeated `--runs` times, and what says the result.
+/// A scenario: its name, whether it is repeated `--runs` times, and the function that runs it and
+/// returns the result.
 type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 
 fn main() {
@@ -110,7 +113,7 @@ fn main() {
     }
 }
 
-/// The dynamic configuration as the arguments want it. Null leaves a key to Surus.
+/// Returns the configuration that the arguments select. A null value keeps Surus's default.
 fn configuration(arguments: &Arguments) -> Value {
     let slots: Map<String, Value> =
         (0..arguments.slots).map(|k| (format!("tool{k}"), json!({"type": "physical"}))).collect();
@@ -121,12 +124,13 @@ fn configuration(arguments: &Arguments) -> Value {
     if arguments.ttl.is_none() {
         (dcs["ttl"], dcs["loop_wait"], dcs["retry_timeout"]) = Default::default();
     }
-    // Unlike those of the tests, these clusters are made and copied with a flush, as a user's are.
+    // Unlike test clusters, these clusters are initialized and copied with fsync, as in production.
     let initdb = json!([{"encoding": "UTF8"}, {"locale": "C"}, "data-checksums"]);
     json!({"bootstrap": {"dcs": dcs, "initdb": initdb}, "postgresql": {"basebackup": []}})
 }
 
-/// From three empty directories to three nodes that stream.
+/// Measures the time from three empty directories to a cluster with streaming replicas, and returns
+/// the cluster.
 fn bring_up(arguments: &Arguments) -> Option<Cluster> {
     let (ttl_s, file) = (arguments.ttl.unwrap_or_default(), configuration(arguments));
     let mut cluster = Cluster::plan(Spec { ttl_s, file, ..Spec::default() })?;
@@ -146,7 +150,7 @@ fn bring_up(arguments: &Arguments) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// Writes for a second, lets `fault` happen, and goes on until writes are taken again.
+/// Writes for about a second, injects `fault`, and continues until writes are accepted again.
 fn under_writes(cluster: &mut Cluster, fault: impl FnOnce(&mut Cluster, usize)) -> (Seen, Instant) {
     let leader = cluster.leader();
     let writers = cluster.writers();
@@ -158,7 +162,8 @@ fn under_writes(cluster: &mut Cluster, fault: impl FnOnce(&mut Cluster, usize)) 
     (writers.stop(), began)
 }
 
-/// The phases of the last change of leader, in ms since the arbiter last heard the leader before.
+/// Returns the phases of the last leader change, in milliseconds since the arbiter's last contact
+/// with the previous leader.
 fn phases(cluster: &Cluster) -> String {
     let at = cluster.nodes[cluster.leader()].rest();
     let changes = http::get_json(&at, "/leader-changes").unwrap_or_default();
@@ -182,7 +187,8 @@ fn switchover(cluster: &mut Cluster) -> String {
     told(&seen)
 }
 
-/// The same while clients write as fast as they can: the shutdown checkpoint has more to do.
+/// Like [`switchover`], but while clients write as fast as they can, which gives the shutdown
+/// checkpoint more work.
 fn switchover_loaded(cluster: &mut Cluster) -> String {
     under_load(cluster, switchover)
 }
@@ -216,7 +222,8 @@ fn daemon_kill(cluster: &mut Cluster) -> String {
     format!("{failed} failed writes; {}", told(&writers.stop()))
 }
 
-/// In the first seconds of a cluster its leader is the arbiter, too, and its death costs an election besides.
+/// Waits until the arbiter is not the leader. In a cluster's first seconds the leader is also the
+/// arbiter, so its death would add a Raft election.
 fn wait_for_arbiter(cluster: &Cluster) {
     wait_until("another node to be the arbiter", 30, || {
         let dump = cluster.nodes[cluster.leader()].dump().unwrap_or_default();
@@ -246,7 +253,8 @@ fn node_death(cluster: &mut Cluster) -> String {
     )
 }
 
-/// The same while clients write as fast as they can, also when the old leader is back.
+/// Like [`node_death`], but while clients write as fast as they can, including while the old leader
+/// rejoins.
 fn node_death_loaded(cluster: &mut Cluster) -> String {
     under_load(cluster, node_death)
 }

@@ -1,7 +1,8 @@
-//! `synchronous_mode: quorum` against `on` while one of two standbys is slow.
+//! Compares `synchronous_mode: quorum` with `on` while one of two standbys is slow.
 //!
-//! Commits wait until a standby has replayed them (`remote_apply`), and the slow one replays each
-//! 50 ms late: PostgreSQL's own `recovery_min_apply_delay`, so that no kernel module is needed.
+//! Commits wait until a standby has replayed them (`remote_apply`), and the slow standby replays
+//! each commit 50 ms late. The delay uses PostgreSQL's `recovery_min_apply_delay`, so no kernel
+//! module is needed.
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ const MEASURED: Duration = Duration::from_secs(8);
 const NAMES: &str = "SHOW synchronous_standby_names";
 const DELAY: &str = "SHOW recovery_min_apply_delay";
 
-/// A table in Markdown: a row for each mode, measured one after the other on the same cluster.
+/// Returns a Markdown table with one row per mode, measured in turn on the same cluster.
 pub fn against_on(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let parameters = json!({"synchronous_commit": "remote_apply", "fsync": true});
@@ -45,7 +46,8 @@ fn set(cluster: &Cluster, k: usize, change: &Value) {
     assert_eq!(status, 200, "{said}");
 }
 
-/// Commits wait for these standbys, or for any of them, and the log counts on them all.
+/// Returns true if commits wait for these standbys (or any one of them) and the replicated state
+/// lists all of them as synchronous.
 fn waits_for(cluster: &Cluster, leader: usize, standbys: &[usize]) -> bool {
     let setting = cluster.nodes[leader].sql(NAMES).unwrap_or_default();
     let seen = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
@@ -59,7 +61,7 @@ fn waits_for(cluster: &Cluster, leader: usize, standbys: &[usize]) -> bool {
         && standbys.iter().all(|k| setting.contains(&cluster.nodes[*k].name))
 }
 
-/// This standby replays each commit so much later from now on.
+/// Delays this standby's replay of each commit by `time`.
 fn delay(cluster: &Cluster, k: usize, time: &str) {
     let conf = json!({"recovery_min_apply_delay": time});
     cluster.edit(k, &json!({"postgresql": {"recovery_conf": conf}}));
