@@ -1,8 +1,8 @@
-//! One PostgreSQL data directory and the operations on it.
+//! Operations on a single PostgreSQL data directory.
 //!
-//! [`Server`] is plain data; its methods live in the files of this directory, one idea each. Texts
-//! (postgresql.conf, pg_hba.conf, connection strings, passfile lines) arrive ready: nothing here
-//! decides what is in them. Every method is begun again safely after a crash.
+//! [`Server`] is plain data, and its methods are spread over the submodules by topic. The caller
+//! supplies finished text (postgresql.conf, pg_hba.conf, connection strings, password file lines);
+//! this module does not decide its content. Every method can safely be run again after a crash.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,36 +28,38 @@ pub mod wal;
 use super::os::account::Account;
 use process::command::Program;
 
-/// A data directory, the binaries for it, and how to reach the server in it.
+/// A data directory, its PostgreSQL binaries, and the connection settings for its server.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// The data directory as configured; it may be absent, a symbolic link or a mount point.
+    /// The data directory as configured. It may be absent, a symlink or a mount point.
     pub data_dir: PathBuf,
     /// Directory of `postgres` and its tools.
     pub bin_dir: PathBuf,
-    /// The programs that have other names there.
+    /// Non-default names of the binaries in `bin_dir`.
     pub bin_names: BinNames,
-    /// Directory of postgresql.conf and pg_hba.conf; `None`: the data directory.
+    /// Directory of postgresql.conf and pg_hba.conf, or `None` for the data directory.
     pub config_dir: Option<PathBuf>,
-    /// Name of postgresql.conf without its ending: the operator may have given it another.
+    /// Name of postgresql.conf without its extension. The operator can configure a different name.
     pub conf_name: String,
-    /// The account that this value's programs run as, never root; `None` unless the daemon is root.
+    /// The OS user that external commands run as, which is never root. `None` unless the daemon
+    /// runs as root.
     pub run_as: Option<Account>,
-    /// Path of the passfile that programs and walreceivers read.
+    /// Path of the password file that external commands and WAL receivers read.
     pub pgpass: PathBuf,
-    /// The daemon's own way to the server, as the superuser.
+    /// The daemon's superuser connection settings.
     pub connection: Connection,
-    /// Surus's own directory for this server, absolute: the postmaster's log, marks, notes about
-    /// processes.
+    /// Absolute path of Surus's state directory for this server. It contains the server log, marker
+    /// files and process state files.
     pub state_dir: PathBuf,
-    /// Hold on the postmaster from its start, or from the first inspection, on; shared by all
-    /// copies of this value.
+    /// Process handle of the postmaster, acquired at its start or at the first inspection. All
+    /// clones of this value share it.
     pub held: process::pidfd::Held,
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl Server {
-    /// A server of this account in a directory of its own; nothing of it can be started.
+    /// Returns a test server in `dir` that is owned by the current OS user. It has no binaries and
+    /// cannot be started.
     pub fn example(dir: &Path) -> Server {
         std::fs::create_dir_all(dir.join("data/pg_wal/archive_status")).expect("mkdir");
         Server {
@@ -75,28 +77,29 @@ impl Server {
     }
 }
 
-/// The daemon's own way to the server.
+/// Settings for the daemon's own connections to the server.
 #[derive(Clone, Default, PartialEq)]
 pub struct Connection {
-    /// Host name or address; a text that begins with `/` is the directory of the socket.
+    /// Host name or address. A value that starts with `/` is a Unix socket directory.
     pub host: String,
-    /// TCP port, also part of the name of the socket.
+    /// TCP port, which is also part of the Unix socket name.
     pub port: u16,
     /// Role to log in as.
     pub user: String,
-    /// Password of that role; `None`: none is sent.
+    /// Password of the role, or `None` to send no password.
     pub password: Option<Secret>,
-    /// Database to connect to; empty: `postgres`.
+    /// Database to connect to. An empty name means `postgres`.
     pub database: String,
-    /// libpq's keywords for this user; the security keywords among them are enforced or refused.
+    /// libpq connection options for this user. Security-related options are either enforced or
+    /// rejected.
     pub options: Vec<(String, String)>,
-    /// The running server's socket, preferred to `host` where the server has one; `None`: not
-    /// wanted.
+    /// The running server's Unix socket, which is preferred to `host` if it exists. `None` disables
+    /// its use.
     pub socket: Option<client::connect::Socket>,
-    /// Name or address by which others reach the server: its certificate may have that alone. `None`: only
-    /// `host` counts.
+    /// Name or address that other nodes use to reach the server, which may be the only name in its
+    /// certificate. If `None`, only `host` is accepted.
     pub public_host: Option<String>,
-    /// Limit in ms for a statement of a session with short limits; `None`: the usual one.
+    /// Statement timeout in ms for sessions with short timeouts, or `None` for the default.
     pub statement_ms: Option<u32>,
 }
 
@@ -111,13 +114,14 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-/// The binaries that must lie in a bin_dir.
+/// The binaries that a `bin_dir` must contain.
 const PROGRAMS: [&str; 2] = ["postgres", "pg_controldata"];
 
 impl Server {
-    /// The configured directory; else the first that holds the programs, on PATH and then in the
-    /// distributions' places, newest version first. With `major` the distributions' place of that
-    /// version comes before PATH.
+    /// Returns the configured binary directory or, if there is none, the first directory that
+    /// contains the binaries. The search covers PATH and then the distributions' directories,
+    /// newest version first. If `major` is given, the distributions' directories for that version
+    /// are searched before PATH.
     pub fn find_bin_dir(configured: Option<&Path>, major: Option<u32>) -> Result<PathBuf, Problem> {
         let has_all = |dir: &PathBuf| PROGRAMS.iter().all(|name| dir.join(name).is_file());
         if let Some(dir) = configured {
@@ -154,12 +158,12 @@ impl Server {
         })
     }
 
-    /// The file of one of PostgreSQL's programs.
+    /// Returns the path of a PostgreSQL binary.
     fn program(&self, name: &str) -> PathBuf {
         self.bin_dir.join(self.bin_names.of(name))
     }
 
-    /// A program of PostgreSQL's with English messages.
+    /// Returns a command that runs a PostgreSQL binary with English messages.
     pub fn tool(&self, name: &str) -> Program {
         Program::new(self.program(name), &self.state_dir, self.run_as.as_ref())
             .env("LC_ALL", "C")
@@ -167,22 +171,23 @@ impl Server {
             .env("PGOPTIONS", tool_options())
     }
 
-    /// A user's command line (no shell).
+    /// Returns a command for a user-supplied command line, which is run without a shell.
     pub fn script(&self, command: &str) -> Result<Program, Problem> {
         Program::from_words(command, &self.state_dir, self.run_as.as_ref())
     }
 
-    /// True when the account that PostgreSQL runs as may create files in `dir`.
+    /// Returns true if the PostgreSQL OS user can create files in `dir`.
     pub async fn may_write(&self, dir: &Path) -> bool {
         self.may(dir, "-w").await && self.may(dir, "-x").await
     }
 
-    /// As [`Server::allows`]; false also where that cannot be told.
+    /// Like [`Server::allows`], but returns false if the check could not be run.
     pub async fn may(&self, path: &Path, flag: &str) -> bool {
         self.allows(path, flag).await == Some(true)
     }
 
-    /// The answer of test(1), run by that account, to `flag` (`-w`, `-x`) and `path`; `None`: it could not run.
+    /// Runs test(1) as the PostgreSQL OS user with `flag` (`-w`, `-x`) and `path`. Returns its
+    /// result, or `None` if it could not be run.
     pub async fn allows(&self, path: &Path, flag: &str) -> Option<bool> {
         let test = Program::new("test", &self.state_dir, self.run_as.as_ref());
         let asked = test.arg(flag).arg(path).timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await;
@@ -193,7 +198,7 @@ impl Server {
         }
     }
 
-    /// The binaries' major version.
+    /// Returns the major version of the binaries.
     pub async fn major(&self) -> Result<u32, Problem> {
         let program = self.program("postgres");
         let changed = std::fs::metadata(&program).and_then(|meta| meta.modified()).ok();
@@ -206,8 +211,8 @@ impl Server {
         Ok(major)
     }
 
-    /// The reason for which these programs cannot read data of this major version; `None`: they can, or do not say
-    /// which version they are.
+    /// Returns the reason why the binaries cannot read data of version `major`, or `None` if they
+    /// can or their version is unknown.
     pub async fn unfit_for(&self, major: u32) -> Option<Problem> {
         let own = self.major().await.ok().filter(|own| *own != major)?;
         Some(problem!(
@@ -217,7 +222,7 @@ impl Server {
         ))
     }
 
-    /// The binaries' version, as far as a major one goes.
+    /// Returns the version of the binaries without the minor release.
     pub async fn version(&self) -> Result<Version, Problem> {
         self.major().await.map(Version::major_release)
     }
@@ -228,13 +233,13 @@ impl Server {
             .ok_or_else(|| problem!("`postgres --version` said `{}`", output.stdout.trim()))
     }
 
-    /// Directory of the server's configuration files.
+    /// Returns the directory of the server's configuration files.
     pub fn config_dir(&self) -> &Path {
         self.config_dir.as_deref().unwrap_or(&self.data_dir)
     }
 }
 
-/// Major versions by binary and the time of its last change.
+/// Cache of major versions, keyed by the path and modification time of the binary.
 type Majors = BTreeMap<(PathBuf, SystemTime), u32>;
 
 fn known_majors() -> MutexGuard<'static, Majors> {
@@ -242,7 +247,7 @@ fn known_majors() -> MutexGuard<'static, Majors> {
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Limit for tools that only read.
+/// Timeout for read-only tools.
 const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn parse_major(text: &str) -> Option<u32> {

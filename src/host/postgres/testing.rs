@@ -1,5 +1,5 @@
-//! Processes and programs that look like PostgreSQL's, for tests: how they are found, held and ended is seen in
-//! milliseconds, and nothing has to be installed.
+//! Fake PostgreSQL processes and binaries for tests. With them, finding, tracking and terminating
+//! processes can be tested in milliseconds without installing PostgreSQL.
 use std::io::{Read, Write};
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
@@ -16,7 +16,7 @@ use crate::os::procfs::kill_family;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{HEAD_BYTES, file_name};
 
-/// The output of `pg_controldata`, but for the state of the cluster.
+/// The output of `pg_controldata`, without the cluster state line.
 const CONTROL: &str = "Catalog version number: 202307071
 Database system identifier: 7000000000000000007
 Latest checkpoint location: 0/3000060
@@ -29,11 +29,13 @@ wal_log_hints setting: on
 max_connections setting: 300
 Data page checksum version: 1";
 
-/// A process in a server's data directory; it ends, with all that it started, when this is dropped.
+/// A process in a server's data directory. Dropping this value kills the process and its
+/// descendants.
 pub struct Process(Child);
 
 impl Process {
-    /// A shell that is called `postgres` and has this title. It does the script, and then waits.
+    /// Starts a shell named `postgres` with the given process title. The shell runs `script` and
+    /// then waits.
     pub fn start(server: &Server, title: &str, script: &str) -> Process {
         let program = server.state_dir.join("postgres");
         if !program.is_symlink() {
@@ -41,8 +43,8 @@ impl Process {
         }
         let mut shell = Command::new(program);
         shell.arg0(title).current_dir(&server.data_dir).stdin(Stdio::piped());
-        // SAFETY: plain system calls. Tests that run in the background, or below `nohup`, have these signals ignored,
-        // and a shell traps none that it was started with so.
+        // SAFETY: plain system calls. These signals are ignored in tests that run in the background
+        // or under `nohup`, and a shell cannot trap a signal that was ignored when it started.
         unsafe {
             shell.pre_exec(|| {
                 for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
@@ -55,7 +57,7 @@ impl Process {
         let mut shell = shell.spawn().expect("it runs");
         let words = format!("echo; exec > /dev/null\n{script}\n");
         shell.stdin.as_mut().expect("a pipe").write_all(words.as_bytes()).expect("it reads");
-        // Until it says something the kernel may show neither its name nor its title.
+        // The kernel may not report the name or the title until the process has produced output.
         shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
         Process(shell)
     }
@@ -68,7 +70,7 @@ impl Process {
         self.0.try_wait().is_ok_and(|ended| ended.is_none())
     }
 
-    /// Waits for its end; false where a signal has ended it.
+    /// Waits for the process to exit. Returns false if it failed or was killed by a signal.
     pub fn ends_well(&mut self) -> bool {
         self.0.wait().expect("it is our child").success()
     }
@@ -83,8 +85,9 @@ impl Drop for Process {
     }
 }
 
-/// Begins `work` while a thread changes the data directory, as that of an operation that was called off does; true when
-/// `file` is there before that thread has ended.
+/// Starts `work` while another thread modifies the data directory, as the thread of a canceled
+/// operation would. Returns whether `file` appeared before that thread finished, and the result of
+/// `work`.
 pub async fn comes_early<T>(
     server: &Server,
     file: &Path,
@@ -99,7 +102,7 @@ pub async fn comes_early<T>(
     (seen.expect("it ends"), done)
 }
 
-/// A free port of this host, where the test answers, and a login there without TLS.
+/// Returns a listener on a free local port, and the settings for connecting to it without TLS.
 pub async fn listening() -> (TcpListener, Connection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let port = listener.local_addr().expect("it listens").port();
@@ -108,7 +111,7 @@ pub async fn listening() -> (TcpListener, Connection) {
     (listener, Connection { host, port, user, options, ..Connection::default() })
 }
 
-/// A login at a server that refuses each one with this SQLSTATE.
+/// Returns connection settings for a fake server that refuses every login with the SQLSTATE `code`.
 pub async fn refusing(code: &str) -> Connection {
     let (listener, connection) = listening().await;
     let no = fatal(code);
@@ -121,12 +124,13 @@ pub async fn refusing(code: &str) -> Connection {
     connection
 }
 
-/// A login at a server that answers each question with one row, of these values; an empty one is null.
+/// Returns connection settings for a fake server that responds to each query with one row of the
+/// given values. An empty value is sent as NULL.
 pub async fn answering(answer: impl Fn(&str) -> Vec<String> + Send + 'static) -> Connection {
     serving(move |asked| answer(asked).into_iter().map(|value| ("x", value)).collect()).await
 }
 
-/// The same, with the names of the columns.
+/// Like [`answering`], with column names.
 pub async fn serving(
     answer: impl Fn(&str) -> Vec<(&'static str, String)> + Send + 'static,
 ) -> Connection {
@@ -140,7 +144,7 @@ pub async fn serving(
     connection
 }
 
-/// Answers one client; others may be connected meanwhile.
+/// Serves one client. Other clients may be connected at the same time.
 async fn serve(
     mut client: TcpStream,
     answer: Arc<Mutex<impl Fn(&str) -> Vec<(&'static str, String)>>>,
@@ -158,13 +162,13 @@ async fn serve(
     }
 }
 
-/// A login at a primary of version 16 on this timeline, or at a standby that streams it: it answers each question with
-/// its facts.
+/// Returns connection settings for a fake PostgreSQL 16 primary on `timeline`, or a standby that
+/// streams it. The server responds to every query with its facts.
 pub async fn telling(in_recovery: bool, timeline: u32) -> Connection {
     serving(move |_| facts(in_recovery, timeline)).await
 }
 
-/// The facts of such a server, by the names of their columns.
+/// Returns the facts of such a server by column name.
 pub fn facts(in_recovery: bool, timeline: u32) -> Vec<(&'static str, String)> {
     let (recovers, state) = if in_recovery { ("t", "streaming") } else { ("f", "") };
     let timeline = timeline.to_string();
@@ -197,12 +201,12 @@ pub fn facts(in_recovery: bool, timeline: u32) -> Vec<(&'static str, String)> {
     all.map(|(name, value)| (name, value.to_owned())).collect()
 }
 
-/// The message by which a server refuses a client, with this SQLSTATE.
+/// Returns the FATAL message with which a server refuses a client, with the SQLSTATE `code`.
 pub fn fatal(code: &str) -> Vec<u8> {
     message(b'E', format!("SFATAL\0C{code}\0Mno\0\0").as_bytes())
 }
 
-/// A message of PostgreSQL's protocol.
+/// Encodes a message of the PostgreSQL wire protocol.
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut message = vec![kind];
     message.extend((body.len() as u32 + 4).to_be_bytes());
@@ -210,12 +214,13 @@ fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     message
 }
 
-/// The result of a question: its columns, one row of texts, and its end.
+/// Encodes a query result: the row description, one row of text values, and the command tag.
 fn row(values: &[(&str, String)]) -> Vec<u8> {
     let count = (values.len() as u16).to_be_bytes();
     let (mut columns, mut cells) = (count.to_vec(), count.to_vec());
     for (name, value) in values {
-        // Its name, its table and number there, the type (text) with size and modifier, and the format.
+        // Column name, table OID, column number, type (text) with its size and modifier, and format
+        // code.
         columns.extend(name.as_bytes());
         columns.extend(b"\0\0\0\0\0\0\0\0\0\0\x19\xff\xff\xff\xff\xff\xff\0\0");
         let length = if value.is_empty() { -1 } else { value.len() as i32 };
@@ -225,12 +230,13 @@ fn row(values: &[(&str, String)]) -> Vec<u8> {
     [message(b'T', &columns), message(b'D', &cells), message(b'C', b"SELECT 1\0")].concat()
 }
 
-/// The script of a `pg_controldata` that shows a cluster in this state.
+/// Returns the script of a fake `pg_controldata` that reports the cluster state `state`.
 pub fn control_data(state: &str) -> String {
     format!("cat <<'END'\nDatabase cluster state: {state}\n{CONTROL}\nEND")
 }
 
-/// Puts the beginning of a segment of the first timeline into pg_wal, by which it counts as written; returns its name.
+/// Writes the header of a segment on timeline 1 to pg_wal, so that the segment is treated as
+/// written. Returns its name.
 pub fn write_segment(server: &Server, number: u64) -> String {
     let (bytes, mut head) = (16_u32 << 20, [0; HEAD_BYTES]);
     let begin = number * u64::from(bytes);
@@ -241,17 +247,18 @@ pub fn write_segment(server: &Server, number: u64) -> String {
     name
 }
 
-/// A server whose programs are these shell scripts, by their names.
+/// Returns a server whose binaries are the given shell scripts, keyed by name.
 pub fn with_programs(dir: &Path, scripts: &[(&str, &str)]) -> Server {
     scripts.iter().for_each(|(name, script)| install(dir, name, script));
     Server { bin_dir: dir.join("bin"), ..Server::example(dir) }
 }
 
-/// Puts this shell script in the place of a program, in the directory `bin` of this one.
+/// Installs a shell script as a fake binary in the `bin` subdirectory of `dir`.
 pub fn install(dir: &Path, name: &str, script: &str) {
     let draft = dir.join("draft");
     std::fs::write(&draft, format!("#!/bin/sh\n{script}\n")).expect("written");
-    // A file that this process has written may still be open in a child of another test.
+    // Copy with install(1), because a file that this process wrote may still be open in a child of
+    // another test.
     let mut install = Command::new("install");
     let installed = install.args(["-D", "-m", "755"]).arg(draft).arg(dir.join("bin").join(name));
     assert!(installed.status().is_ok_and(|status| status.success()));

@@ -11,7 +11,7 @@ fn reads_the_major_version() {
     assert_eq!(parse_major("nothing"), None);
 }
 
-/// A package may replace them while the daemon runs.
+/// A package upgrade may replace the binaries while the daemon is running.
 #[tokio::test]
 async fn binaries_that_were_replaced_are_asked_again() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -38,7 +38,7 @@ async fn programs_run_by_the_names_that_they_have_here() {
     assert_eq!(server.program("pg_rewind"), dir.path().join("bin/pg_rewind"));
 }
 
-/// It would look for postgresql.conf, which is not there or is of no use.
+/// Otherwise `postgres` would look for postgresql.conf, which is missing or unused.
 /// Spec: PR-8.
 #[tokio::test]
 async fn postgres_is_told_where_its_configuration_file_is() {
@@ -59,7 +59,7 @@ fn a_connection_is_shown_without_its_password() {
     assert!(shown.contains("10.0.0.1") && !shown.contains("geheim"), "{shown}");
 }
 
-/// Root may write everywhere, and its programs run as another.
+/// Root can write everywhere, but its commands run as another user.
 #[tokio::test]
 async fn write_permission_is_tried_as_the_servers_account() {
     let Ok(nobody) = Account::by_name("nobody") else { return };
@@ -77,7 +77,8 @@ async fn write_permission_is_tried_as_the_servers_account() {
     }
 }
 
-/// Their words tell whether a rewind has changed anything, and what a control file says.
+/// Surus parses their output to determine whether a rewind has changed anything, and to read the
+/// control file.
 #[test]
 fn programs_print_english_in_every_locale() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,5 @@
-//! The way to the local server: its socket, shown to `peer` as the server's own account, or TCP,
-//! with TLS as libpq's `sslmode` says.
+//! Connects to the local server, either through its Unix socket as the PostgreSQL OS user (for
+//! `peer` authentication) or through TCP with TLS according to libpq's `sslmode`.
 use std::os::unix::net::UnixStream as BlockingStream;
 use std::path::{Path, PathBuf};
 
@@ -32,29 +32,30 @@ use surus_pure::problem::{ResultExt, problem};
 /// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
-/// Held while a thread is at the lock file or the socket; a disk that hangs keeps one, not one for each attempt.
+/// Held while a thread accesses the lock file or the socket, so that a hung disk blocks one thread
+/// instead of one per attempt.
 static AT_SOCKET: Mutex<()> = Mutex::const_new(());
-/// The same for the files of TLS.
+/// Like [`AT_SOCKET`], for the TLS files.
 static AT_CERTIFICATES: Mutex<()> = Mutex::const_new(());
 
-/// A session and the task that reads for it.
+/// A client session and the task that drives its connection.
 pub type Open = (Client, JoinHandle<()>);
 
-/// The way to the server by its Unix socket.
+/// Settings for connecting through the server's Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Socket {
-    /// The running server's lock file: its fifth line names the first directory of sockets.
+    /// The running server's lock file, whose fifth line contains the first socket directory.
     pub pid_file: PathBuf,
-    /// Account to connect as, for `peer` authentication; `None` unless the daemon is root.
+    /// OS user to connect as, for `peer` authentication. `None` unless the daemon runs as root.
     pub account: Option<Account>,
 }
 
-/// Opens a session with `config` (user, password, options) at the address of `to`. The caller
-/// bounds the time. Each security keyword of `to` is enforced as in libpq, or the connection is
-/// refused before anything is sent.
+/// Opens a session with `config` (user, password, options) at the address of `to`. The caller must
+/// apply a timeout. Each security option of `to` is either enforced as in libpq, or the connection
+/// is refused before anything is sent.
 ///
 /// # Errors
-/// [`Refusal`], in PostgreSQL's words where they exist.
+/// Returns a [`Refusal`], with PostgreSQL's message if there is one.
 pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusal> {
     if let Some(unusable) = refused_in_own_sessions(&to.options) {
         return Err(Refusal::Denied(problem!("{unusable}")));
@@ -70,7 +71,8 @@ pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusa
     }
 }
 
-/// Path of the running server's socket; `None`: no socket is wanted, or the server has none.
+/// Returns the path of the running server's socket, or `None` if the socket is not to be used or
+/// the server has none.
 pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refusal> {
     if to.host.starts_with('/') {
         return Ok(Some(Path::new(&to.host).join(format!(".s.PGSQL.{}", to.port))));
@@ -97,16 +99,16 @@ async fn by_socket(to: &Connection, config: Config, path: PathBuf) -> Result<Ope
     Ok(driven(opened.map_err(|error| refusal(&place, &error))?))
 }
 
-/// Connects as `account`: the kernel notes the effective user of the thread that connects. The
-/// thread ends with the call, so that no other work is done under that identity. Blocks.
+/// Connects as `account`. The kernel records the effective user of the connecting thread, so a
+/// short-lived thread is used and no other work runs under that identity. This call blocks.
 fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<BlockingStream> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let connecting = || {
         if let Some(account) = account {
             account.assume_in_thread()?;
         }
-        // Without waiting: a server that is frozen leaves its queue full, and a thread that waits for
-        // it would be lost.
+        // Connect in non-blocking mode, because the listen backlog of a frozen server stays full
+        // and a waiting thread would be leaked.
         let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
         connect_socket(&socket, &SocketAddrUnix::new(path)?)?;
         Ok(BlockingStream::from(socket))
@@ -118,8 +120,8 @@ fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<Blocki
     })
 }
 
-/// Connects by TCP in libpq's order: `prefer` goes on without TLS where TLS is refused, `allow` the
-/// other way round.
+/// Connects through TCP in the same order as libpq: `prefer` retries without TLS if the TLS login
+/// is refused, and `allow` does the opposite.
 async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
     let mode = SslMode::parse(sslmode(&to.options)).map_err(Refusal::Denied)?;
     let (first, second) = match mode {
@@ -133,7 +135,7 @@ async fn by_network(to: &Connection, config: Config) -> Result<Open, Refusal> {
         other => return other,
     };
     let Some(second) = second else { return Err(refused) };
-    // A wrong password fails both ways: the first error is the clearer one.
+    // A wrong password fails both attempts, and the first error is clearer.
     attempt(to, &config, second).await.map_err(|_| refused)
 }
 
@@ -188,7 +190,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    // The next call of the client reports the end.
+    // The client's next call reports that the connection has closed.
     (client, tokio::spawn(async move { drop(connection.await) }))
 }
 
@@ -202,7 +204,8 @@ mod tests {
     use crate::postgres::testing::{fatal, listening};
     use surus_pure::postgres::conninfo::parse_conninfo;
 
-    /// Plays a server without TLS that asks for a cleartext password. Records what it receives.
+    /// Simulates a server without TLS that requests a cleartext password, and records what it
+    /// receives.
     async fn ask_for_password(
         mut client: impl AsyncRead + AsyncWrite + Unpin,
         received: &mut String,
@@ -220,7 +223,7 @@ mod tests {
         }
     }
 
-    /// Returns what such a server receives from a session with these keywords.
+    /// Returns what that server receives from a session with the given connection options.
     async fn received_with(keywords: &str, uses_socket: bool) -> String {
         let dir = tempfile::tempdir().expect("a directory");
         let (tcp, to) = listening().await;
@@ -272,7 +275,8 @@ mod tests {
         assert!(received.starts_with('\x16') && received.contains("postgresql"), "{received:?}");
     }
 
-    /// A frozen server's queue is full: a thread that waited for room in it would be lost.
+    /// The listen backlog of a frozen server is full, so a thread that waited for a free slot would
+    /// be leaked.
     #[test]
     fn connecting_to_a_frozen_servers_socket_does_not_wait() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -287,7 +291,8 @@ mod tests {
         assert!(opened.last().is_some_and(Result::is_err), "{opened:?}");
     }
 
-    /// The monitor connects again and again, and gives up each time while the data directory's disk hangs.
+    /// While the data directory's disk is hung, the monitor repeatedly tries to connect and times
+    /// out.
     #[tokio::test]
     async fn a_lock_file_that_cannot_be_read_keeps_one_thread() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -301,7 +306,7 @@ mod tests {
         assert!(socket_path(&to).await.is_ok_and(|path| path.is_none()), "there is no server");
     }
 
-    /// pg_hba.conf may admit a client with TLS alone, or without it alone.
+    /// pg_hba.conf may admit a client only with TLS or only without it.
     #[tokio::test]
     async fn a_refused_login_is_tried_with_tls_where_sslmode_allows_it() {
         let (refuses, starts) = ("28000", "57P03");
@@ -319,7 +324,7 @@ mod tests {
                     asked.set(asked.get() + 1);
                     let mut question = client.read(&mut [0; 1024]).await;
                     if matches!(question, Ok(8)) {
-                        // It asks for TLS first. One that has to have it goes away.
+                        // The client requests TLS first, and disconnects if it requires TLS.
                         client.write_all(b"N").await.expect("it waits for that");
                         question = client.read(&mut [0; 1024]).await;
                     }

@@ -1,29 +1,30 @@
-//! Reasons for which a session could not be opened or used.
+//! Classifies the reasons why a session could not be opened or used.
 use surus_pure::problem::{Problem, problem};
 use tokio_postgres::error::SqlState;
 
-/// Stands before the code of an error in its text.
+/// The text that precedes the SQLSTATE in an error message.
 const CODE: &str = "(SQLSTATE ";
 
-/// The reason for which there is no usable connection.
+/// The reason why there is no usable connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// No server listens, or it is starting or stopping.
+    /// No server is listening, or the server is starting or stopping.
     NotThere(Problem),
-    /// The server is up and refuses the login: role, password, pg_hba.conf, TLS or no free
-    /// connection.
+    /// The server is up but refuses the login, because of the role, the password, pg_hba.conf, TLS
+    /// or the connection limit.
     Denied(Problem),
-    /// The server accepted the login, then answered with an error.
+    /// The server accepted the login and then returned an error.
     Failed(Problem),
 }
 
 impl Refusal {
-    /// True when the server is up and refuses the login.
+    /// Returns true if the server is up but refuses the login.
     pub fn is_denied(&self) -> bool {
         matches!(self, Refusal::Denied(_))
     }
 
-    /// True when the same login may be accepted later: no server answers, or it has no connection free.
+    /// Returns true if the same login may succeed later, because the server is not responding or
+    /// has no free connection slot.
     pub fn is_transient(&self) -> bool {
         match self {
             Refusal::NotThere(_) | Refusal::Failed(_) => true,
@@ -31,8 +32,9 @@ impl Refusal {
         }
     }
 
-    /// True when the server may have accepted the login and refused the session after that, as a login
-    /// event trigger does: neither its rules (class 28) nor its limits (53) are the reason.
+    /// Returns true if the server may have accepted the login and then refused the session, as a
+    /// login event trigger does. That is the case if the cause is neither authorization (SQLSTATE
+    /// class 28) nor a resource limit (class 53).
     pub fn is_after_login(&self) -> bool {
         let Refusal::Denied(problem) = self else { return false };
         let text = problem.to_string();
@@ -51,20 +53,22 @@ impl From<Refusal> for Problem {
 pub(crate) fn refusal(place: &str, error: &tokio_postgres::Error) -> Refusal {
     let said = told(error);
     let code = error.code().map(SqlState::code).unwrap_or_default();
-    // A server that starts, stops or recovers says so by 57P0x; every other answer comes from one
-    // that is up, be it a refused login, a full server or a database that admits nobody.
-    // Without a password where one is asked for, or asked for GSSAPI, the client itself gives up: up as well.
+    // A server that is starting, stopping or recovering reports 57P0x. Any other code, such as a
+    // refused login, a connection limit or a database that accepts no connections, comes from a
+    // server that is up. The server is also up if the client gives up because it has no password or
+    // GSSAPI was requested.
     let up = !code.is_empty() && !code.starts_with("57P0");
     let gave_up = ["password missing", "authentication error"];
     let asked = error.code().is_none() && gave_up.iter().any(|words| said.contains(words));
-    // So is a server with which TLS cannot be agreed on.
+    // A failed TLS negotiation also means that the server is up.
     let encrypted = error.code().is_none() && said.contains("TLS");
     let problem = problem!("{place}: {said}");
     if up || asked || encrypted { Refusal::Denied(problem) } else { Refusal::NotThere(problem) }
 }
 
-/// The SQLSTATE at the end of a server's error; `None`: the text is no such error. Names of roles and slots stand
-/// before it, and may look like one.
+/// Returns the SQLSTATE at the end of a server error, or `None` if the text is not such an error.
+/// Only the end is examined, because a role or slot name earlier in the text may look like a
+/// SQLSTATE.
 pub fn sqlstate(text: &str) -> Option<&str> {
     text.strip_suffix(')')?.rsplit_once(CODE).map(|(_, code)| code)
 }
@@ -73,7 +77,7 @@ fn is_of_class(text: &str, class: &str) -> bool {
     sqlstate(text).is_some_and(|code| code.starts_with(class))
 }
 
-/// The server's own message, else the whole chain of causes.
+/// Returns the server's error message, or else the complete chain of causes.
 pub(crate) fn told(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {
         return format!("{}: {} {CODE}{})", db.severity(), db.message(), db.code().code());
@@ -97,7 +101,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::fatal;
 
-    /// It would be shown as one that serves clients and only refuses our login.
+    /// Otherwise the server would be reported as serving clients and only refusing this login.
     #[tokio::test]
     async fn a_server_that_hangs_up_is_not_there() {
         let (near, far) = tokio::io::duplex(64);
@@ -108,7 +112,7 @@ mod tests {
         assert!(matches!(refused, Refusal::NotThere(_)), "{refused:?}");
     }
 
-    /// A role, a database or a slot may be called anything.
+    /// A role, database or slot can have any name.
     #[test]
     fn the_code_of_an_error_is_the_one_that_the_server_gave() {
         let denied = |code: &str| {
@@ -120,7 +124,7 @@ mod tests {
         assert!(!ours.is_after_login(), "no server was asked");
     }
 
-    /// It would be waited for, and never accept this login.
+    /// Otherwise Surus would keep waiting for a server that will never accept this login.
     #[tokio::test]
     async fn a_server_that_asks_for_more_than_a_password_is_up() {
         let (near, mut far) = tokio::io::duplex(1024);
@@ -136,8 +140,9 @@ mod tests {
         assert!(refused.is_denied() && !refused.is_transient(), "{refused:?}");
     }
 
-    /// One that stops would count as up, and a full one be asked twice. One that is full or gone would cost the data of
-    /// a node that is to be rewound.
+    /// A misclassification would report a stopping server as up, or retry a full server
+    /// unnecessarily. If a full or unavailable source were treated as a permanent failure, a node
+    /// that needs a rewind would lose its data.
     #[tokio::test]
     async fn the_code_of_an_answer_tells_whether_a_server_is_up() {
         for (code, is_up, is_after_login, is_transient) in [

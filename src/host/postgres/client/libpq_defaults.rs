@@ -1,6 +1,6 @@
-//! What an account keeps at home for libpq (PostgreSQL's manual, "The Password File" and "SSL Support"): passwords,
-//! root certificates, a certificate and its key. It counts where the configuration has nothing, as for every program that
-//! uses libpq.
+//! Reads libpq's per-user files: passwords, root certificates, and a client certificate with its
+//! key (PostgreSQL manual, "The Password File" and "SSL Support"). As in any libpq client, they
+//! supply the values that the configuration omits.
 use std::env;
 use std::path::PathBuf;
 
@@ -10,7 +10,8 @@ use crate::postgres::Connection;
 use crate::tls::libpq::keyword;
 use surus_pure::config::{Secret, is_loopback};
 
-/// libpq's keywords for files, with the variable that names one and its name below `~/.postgresql`.
+/// libpq's file options, each with its environment variable and its default name in
+/// `~/.postgresql`.
 const TLS_FILES: [(&str, &str, &str); 4] = [
     ("sslrootcert", "PGSSLROOTCERT", "root.crt"),
     ("sslcert", "PGSSLCERT", "postgresql.crt"),
@@ -18,7 +19,7 @@ const TLS_FILES: [(&str, &str, &str); 4] = [
     ("sslcrl", "PGSSLCRL", "root.crl"),
 ];
 
-/// libpq's other security keywords, each with the environment variable that sets its default.
+/// libpq's other security options, each with the environment variable that sets its default.
 const VARIABLES: [(&str, &str); 11] = [
     ("sslmode", "PGSSLMODE"),
     ("sslcrldir", "PGSSLCRLDIR"),
@@ -33,13 +34,13 @@ const VARIABLES: [(&str, &str); 11] = [
     ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
 ];
 
-/// The connection with the password and the files of TLS that lie there, where it has none of its own.
-/// Security keywords that it lacks come from libpq's environment variables.
-/// `account`: the one that programs run as, if it is another.
+/// Returns `to` with a missing password and missing TLS files taken from the user's home directory.
+/// Missing security options are taken from libpq's environment variables. `account` is the OS user
+/// that external commands run as, if it differs from the daemon's.
 pub fn with_home_files(account: Option<&Account>, to: Connection) -> Connection {
     let kept = || {
         let text = Files::of(account).read(&passfile(account)?).ok()??;
-        // Other programs of this host write `localhost`, whatever the address is.
+        // Other local programs write `localhost` for any loopback address.
         let local = is_loopback(&to.host).then_some("localhost");
         let mut hosts = std::iter::once(to.host.as_str()).chain(local);
         hosts.find_map(|host| {
@@ -51,7 +52,7 @@ pub fn with_home_files(account: Option<&Account>, to: Connection) -> Connection 
     let mut options = to.options.clone();
     add_from_environment(&mut options, |variable| env::var(variable).ok());
     for (word, variable, file) in TLS_FILES {
-        // libpq reads the default revocation list only if no directory of lists is named.
+        // libpq reads the default CRL file only if no CRL directory is specified.
         let has_default = word != "sslcrl" || keyword(&options, "sslcrldir").is_none();
         if keyword(&options, word).is_none()
             && let Some(path) = tls_file(account, variable, has_default.then_some(file))
@@ -95,7 +96,7 @@ fn tls_file(account: Option<&Account>, variable: &str, name: Option<&str>) -> Op
     env::var(variable).ok().filter(|path| !path.is_empty()).or_else(at_home)
 }
 
-/// The password of the first line that fits host, port, database and user.
+/// Returns the password of the first line that matches host, port, database and user.
 fn from_passfile(text: &str, place: &[String; 4]) -> Option<String> {
     let lines = text.lines().filter(|line| !line.starts_with('#')).map(fields);
     let fits = |fields: &Vec<String>| {
@@ -105,7 +106,8 @@ fn from_passfile(text: &str, place: &[String; 4]) -> Option<String> {
     lines.into_iter().find(fits).and_then(|mut fields| fields.pop())
 }
 
-/// The fields of a line; `\:` and `\\` stand for themselves, and the last field may hold colons.
+/// Splits a password file line into fields. `\:` and `\\` are escape sequences, and the last field
+/// may contain colons.
 fn fields(line: &str) -> Vec<String> {
     let (mut fields, mut escaped) = (vec![String::new()], false);
     for c in line.chars() {

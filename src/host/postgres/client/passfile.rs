@@ -1,4 +1,4 @@
-//! The passfile that libpq programs and walreceivers read.
+//! Maintains the password file that libpq clients and WAL receivers read.
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -11,13 +11,13 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::problem::Problem;
 
-/// Longest wait for another daemon that writes the same passfile.
+/// Maximum time to wait for another daemon that is writing the same password file.
 const TURN_MAX: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Puts `lines` (`host:port:database:user:password`, escaped) into the passfile, replacing
-    /// those for the same host, port, database and user; other lines stay, as a walreceiver may
-    /// need them at any time. Empty `lines` change nothing.
+    /// Adds `lines` (`host:port:database:user:password`, escaped) to the password file, replacing
+    /// lines for the same host, port, database and user. Other lines are kept, because a WAL
+    /// receiver may need them at any time. Does nothing if `lines` is empty.
     pub async fn write_passfile(&self, lines: &str) -> Result<(), Problem> {
         if lines.trim().is_empty() {
             return Ok(());
@@ -26,16 +26,16 @@ impl Server {
         blocking(move || add(Files::of(owner.as_ref()), &path, &lines)).await?
     }
 
-    /// Puts the passwords of `lines` into the lines that the passfile has for the same host, port,
-    /// database and user; adds none.
+    /// Updates the passwords of existing lines that match `lines` in host, port, database and user.
+    /// No lines are added.
     pub async fn renew_passfile(&self, lines: String) -> Result<(), Problem> {
         let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
         let renew = move |present: &str| renewed(present, &lines);
         blocking(move || change(Files::of(owner.as_ref()), &path, renew)).await?
     }
 
-    /// As [`Server::write_passfile`], for one program only: the lines that were not there before go
-    /// when the answer is dropped.
+    /// Like [`Server::write_passfile`], for a single command. The newly added lines are removed
+    /// when the result is dropped.
     pub async fn lend_passfile(&self, lines: &str) -> Result<Lent, Problem> {
         let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
         let mut lent = Lent { path, owner, lines: String::new() };
@@ -55,13 +55,13 @@ impl Server {
         .await?
     }
 
-    /// PGPASSFILE with its value; `None` when `lines` is empty.
+    /// Returns PGPASSFILE and its value, or `None` if `lines` is empty.
     pub fn passfile_env(&self, lines: &str) -> Option<(&'static str, String)> {
         (!lines.trim().is_empty()).then(|| ("PGPASSFILE", self.pgpass.display().to_string()))
     }
 }
 
-/// Lines that were added to the passfile for one program; removed on drop.
+/// Lines that were added to the password file for a single command, and are removed on drop.
 pub struct Lent {
     path: PathBuf,
     owner: Option<Account>,
@@ -80,8 +80,8 @@ impl Drop for Lent {
     }
 }
 
-/// Lock for one reader, merger and writer of a passfile at a time, as daemons may share one. It is
-/// taken on the file's directory; after a second the work goes on without it.
+/// Lock that serializes updates of a password file, which several daemons may share. The lock is
+/// taken on the file's directory. After one second, the update proceeds without it.
 struct Turn(#[expect(dead_code, reason = "the lock goes with the descriptor")] Option<File>);
 
 impl Turn {
@@ -101,12 +101,12 @@ impl Turn {
     }
 }
 
-/// Puts the lines into the passfile.
+/// Adds the lines to the password file.
 fn add(files: Files<'_>, path: &Path, lines: &str) -> Result<(), Problem> {
     change(files, path, |present| merge(present, lines))
 }
 
-/// Changes the passfile, beside other daemons that do the same. One without a line goes.
+/// Updates the password file under the lock. The file is removed if it becomes empty.
 fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Result<(), Problem> {
     let _turn = Turn::take(files, path);
     let present = files.read(path)?.unwrap_or_default();
@@ -117,7 +117,8 @@ fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Res
     if changed.is_empty() { files.remove(path) } else { files.write_private(path, &changed) }
 }
 
-/// The passfile with these lines in the places of those for the same server and user.
+/// Returns `present` with each line replaced by the new line for the same server and user, if there
+/// is one.
 fn renewed(present: &str, new: &str) -> String {
     let is_new = |line: &str| new.lines().any(|other| other == line);
     let now = |line| {
@@ -132,8 +133,9 @@ fn without(present: &str, taken: &str) -> String {
     present.lines().filter(stays).map(|line| format!("{line}\n")).collect()
 }
 
-/// The passfile with the new lines. One for another server or user begins to count at once: it stands before the first
-/// line that fits both, as `*:*:*:*:…` does. All others keep their places: of the lines that fit libpq takes the first.
+/// Returns `present` with the new lines merged in. libpq uses the first matching line, so a line
+/// for a new server or user is inserted before the first line that also matches, such as
+/// `*:*:*:*:…`. All other lines keep their order.
 pub(crate) fn merge(present: &str, new: &str) -> String {
     let mut text = renewed(present, new);
     for line in new.lines().filter(|line| !line.trim().is_empty()) {
@@ -146,13 +148,13 @@ pub(crate) fn merge(present: &str, new: &str) -> String {
     text
 }
 
-/// True where libpq may take this line for a login for which `new` is meant.
+/// Returns true if libpq could use `line` for a login that `new` is intended for.
 fn fits_too(line: &str, new: &str) -> bool {
     let fits = |(one, other): (&&str, &&str)| one == other || [*one, *other].contains(&"*");
     fields(line).iter().zip(&fields(new)).all(fits)
 }
 
-/// Host, port, database and user of a passfile line, as they are escaped there.
+/// Returns the host, port, database and user of a password file line, still escaped.
 fn fields(line: &str) -> Vec<&str> {
     let mut escaped = false;
     let parts = key(line).split(|c: char| {
@@ -163,7 +165,7 @@ fn fields(line: &str) -> Vec<&str> {
     parts.collect()
 }
 
-/// Key of a passfile line: everything before the fourth unescaped colon.
+/// Returns the key of a password file line: everything before the fourth unescaped colon.
 fn key(line: &str) -> &str {
     let mut colons = 0;
     let mut escaped = false;
@@ -187,13 +189,15 @@ mod tests {
 
     use super::*;
 
-    /// Daemons with one passfile: nobody's line is lost, and no draft is taken from under another.
+    /// When daemons share a password file, no line is lost and no daemon removes another's
+    /// temporary file.
     #[test]
     fn writers_of_one_passfile_do_not_disturb_each_other() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("pgpass");
         let path = path.as_path();
-        // In rounds: the lock is not fair, and a writer that never pauses keeps the others waiting for too long.
+        // Write in rounds, because the lock is not fair and a writer that never pauses would make
+        // the rest time out.
         for round in 0..20 {
             let write = move |n| add(Files::of(None), path, &format!("host{n}:{round}:*:u:p\n"));
             std::thread::scope(|scope| {
@@ -214,7 +218,7 @@ mod tests {
         assert_eq!(merge(&merged, "c:1:*:u\\:x:q"), merged.replace("x:p", "x:q"));
     }
 
-    /// A line of the operator's got behind one for all servers, and another password counted.
+    /// If the operator's line were moved after a wildcard line, a different password would be used.
     #[test]
     fn a_line_that_is_there_keeps_its_place() {
         let present = "a:5432:*:boss:one\n*:*:*:boss:two\n";
@@ -223,8 +227,8 @@ mod tests {
         assert_eq!(changed, present.replace("one", "three"), "a new password counts");
     }
 
-    /// Every replica was refused: in the account's own .pgpass `*:*:*:*:…` came first.
-    /// Source: hapostgres/pg_auto_failover#835.
+    /// If `*:*:*:*:…` came first in the user's own .pgpass, every replica would fail to
+    /// authenticate. Source: hapostgres/pg_auto_failover#835.
     #[test]
     fn a_new_line_counts_before_one_for_all_servers() {
         let (present, new) = ("a:1:*:boss:one\n*:*:*:*:two\n", "b\\:c:5432:*:rep:three\n");
@@ -250,7 +254,8 @@ mod tests {
         assert_eq!(merge(&format!("{old}\n"), "a\\:b:5432:*:one:z"), "a\\:b:5432:*:one:z\n");
     }
 
-    /// libpq passes over one that others may read, and the leader refuses a walreceiver without a password.
+    /// libpq ignores a password file that other users can read, and the leader rejects a WAL
+    /// receiver without a password.
     #[tokio::test]
     async fn no_other_account_reads_the_passfile() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -261,7 +266,7 @@ mod tests {
         assert_eq!(written.permissions().mode() & 0o777, 0o600);
     }
 
-    /// Another daemon may hang while it writes: after a second it is not waited for.
+    /// Another daemon may hang while writing, so the lock is skipped after one second.
     #[tokio::test]
     async fn a_lent_line_goes_with_its_program_and_all_others_stay() {
         let dir = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,5 @@
-//! Tries whether the postmaster answers a new client. One that hangs does not, while old sessions go on.
+//! Probes whether the postmaster responds to a new connection. A hung postmaster does not, although
+//! existing sessions continue.
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,12 +11,13 @@ use tokio::net::{TcpStream, UnixStream, lookup_host};
 use super::connect::socket_path;
 use crate::postgres::Connection;
 
-/// Pause before the next attempt where the queue of new clients is full.
+/// Retry interval while the listen backlog is full.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Limit for the address of a name: a name server that hangs says nothing of PostgreSQL.
+/// Timeout for name resolution. A hung DNS server does not indicate a problem with PostgreSQL.
 const NAME_MAX: Duration = Duration::from_secs(1);
 
-/// Returns once the server has done something with a new client, or none listens there; without a time limit.
+/// Waits until the server responds to a new connection or turns out not to be listening. There is
+/// no timeout.
 pub async fn until_answered(to: &Connection) {
     match socket_path(to).await {
         Ok(Some(path)) => by_socket(&path).await,
@@ -28,7 +30,7 @@ async fn by_socket(path: &Path) {
     loop {
         match UnixStream::connect(path).await {
             Ok(stream) => return leave(stream).await,
-            // A server that hangs accepts no client, and the kernel lets no more into its queue.
+            // A hung server accepts no connections, so its listen backlog fills up.
             Err(error) if error.kind() == ErrorKind::WouldBlock => tokio::time::sleep(AGAIN).await,
             Err(_) => return,
         }
@@ -43,7 +45,8 @@ async fn by_network<T: Iterator<Item = SocketAddr>>(looking: impl Future<Output 
     }
 }
 
-/// Sends nothing, so that the server closes without a line in its log, unless `log_connections` is on.
+/// Closes the connection without sending anything, so that the server logs nothing unless
+/// `log_connections` is on.
 async fn leave(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     stream.shutdown().await.ok();
     stream.read_u8().await.ok();
@@ -69,14 +72,14 @@ mod tests {
         until_answered(&to).await;
     }
 
-    /// A healthy leader whose own name is not resolved would give way.
+    /// Otherwise a healthy leader would step down when its own host name cannot be resolved.
     #[tokio::test]
     async fn a_name_server_that_hangs_is_no_postmaster_that_does() {
         let looking = std::future::pending::<io::Result<std::vec::IntoIter<SocketAddr>>>();
         tokio::time::timeout(10 * NAME_MAX, by_network(looking)).await.expect("nothing is known");
     }
 
-    /// Each client that gives up stays in the queue.
+    /// Every client that times out remains in the listen backlog.
     #[tokio::test]
     async fn a_postmaster_whose_queue_is_full_hangs() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! One SQL connection to the local server, with limits on everything that could hang.
+//! A SQL connection to the local server, with timeouts on everything that could hang.
 use std::time::Duration;
 
 use tokio_postgres::types::Type;
@@ -12,56 +12,57 @@ use surus_pure::postgres::guc::session_options::{
 };
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for a connection attempt, authentication included.
+/// Timeout for a connection attempt, including authentication.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The client's own limit for a statement is so much above `statement_timeout`.
+/// Margin by which the client-side statement timeout exceeds `statement_timeout`.
 const LATER: Duration = Duration::from_secs(1);
-/// Attempts of [`Session::open_with_retries`]; in all they take half a minute.
+/// Number of attempts of [`Session::open_with_retries`], which take 30 seconds in total.
 const ATTEMPTS_MAX: u32 = 15;
 
-/// An open connection; closed when dropped.
+/// An open connection that is closed on drop.
 pub struct Session {
     client: Client,
     driver: tokio::task::JoinHandle<()>,
-    /// Limit for one statement; `None`: none.
+    /// Client-side timeout for a statement, if any.
     limit: Option<Duration>,
 }
 
 /// The result of a statement.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// Names of the columns.
+    /// Column names.
     pub names: Vec<String>,
-    /// Their types; empty where they are not known.
+    /// Column types, or empty if they are unknown.
     pub types: Vec<Type>,
-    /// Each row's values as PostgreSQL writes them; `None`: null.
+    /// The values of each row in PostgreSQL's text format, with `None` for NULL.
     pub rows: Vec<Vec<Option<String>>>,
 }
 
 impl Session {
-    /// Opens with a short `statement_timeout`. `pg_stat_statements` does not record its statements.
+    /// Opens a session with a short `statement_timeout`. `pg_stat_statements` does not record its
+    /// statements.
     ///
     /// # Errors
-    /// [`Refusal`]: no server is there, or it refuses the login.
+    /// Returns a [`Refusal`] if the server is unavailable or refuses the login.
     pub async fn open(to: &Connection, application_name: &str) -> Result<Session, Refusal> {
         let statement_ms = to.statement_ms.unwrap_or(STATEMENT_MS);
         let limit = Duration::from_millis(statement_ms.into()) + LATER;
         Self::connect(to, application_name, statement_ms, Some(limit)).await
     }
 
-    /// Opens without a limit for statements, as a checkpoint needs.
+    /// Opens a session without a statement timeout, as needed for a checkpoint.
     ///
     /// # Errors
-    /// As [`Session::open`].
+    /// See [`Session::open`].
     pub async fn open_patient(to: &Connection, name: &str) -> Result<Session, Refusal> {
         Self::connect(to, name, 0, None).await
     }
 
-    /// The same, for a step that must not fail because the server was busy: one that is there, and lets no client in
-    /// within [`CONNECT_TIMEOUT`], is asked again.
+    /// Like [`Session::open_patient`], for a step that must not fail because the server is busy.
+    /// Retries if the server is up but does not complete the login within [`CONNECT_TIMEOUT`].
     ///
     /// # Errors
-    /// As [`Session::open`].
+    /// See [`Session::open`].
     pub async fn open_with_retries(to: &Connection, name: &str) -> Result<Session, Refusal> {
         let mut attempts = 1;
         loop {
@@ -72,19 +73,19 @@ impl Session {
         }
     }
 
-    /// Opens for a user's own statements: with the settings that the role and the database give
-    /// every session, and without a limit for statements.
+    /// Opens a session for a user's statements, with the default settings of the role and database
+    /// and without a statement timeout.
     ///
     /// # Errors
-    /// As [`Session::open`].
+    /// See [`Session::open`].
     pub async fn open_for_user(to: &Connection, name: &str) -> Result<Session, Refusal> {
         Self::open_within(to, name, CONNECT_TIMEOUT).await
     }
 
-    /// The same at a server that has `at_most` this time to let it in.
+    /// Like [`Session::open_for_user`], with a custom connection timeout.
     ///
     /// # Errors
-    /// As [`Session::open`].
+    /// See [`Session::open`].
     pub async fn open_within(
         to: &Connection,
         name: &str,
@@ -120,7 +121,8 @@ impl Session {
         (at_most, limit): (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
         let connecting = tokio::time::timeout(at_most, connect::connect(to, config));
-        // A server that starts or stops says so at once; one that is silent is there, and busy.
+        // A server that is starting or stopping reports that immediately, so a timeout means that
+        // the server is up but busy.
         let (client, driver) = connecting.await.map_err(|_| {
             Refusal::Failed(problem!("{}:{} did not answer in time", to.host, to.port))
         })??;
@@ -131,7 +133,7 @@ impl Session {
         self.client.is_closed()
     }
 
-    /// Rows of one or more statements, every value as text.
+    /// Runs one or more statements and returns their rows, with every value as text.
     pub async fn rows(&self, sql: &str) -> Result<Vec<SimpleQueryRow>, Problem> {
         let messages = self.messages(sql).await?;
         Ok(messages
@@ -143,10 +145,12 @@ impl Session {
             .collect())
     }
 
-    /// The result of the last of these statements; `None`: it has none, as `CREATE TABLE`.
+    /// Returns the result of the last statement in `sql`, or `None` if it has no result, like
+    /// `CREATE TABLE`.
     pub async fn table(&self, sql: &str) -> Result<Option<Table>, Problem> {
-        // Only a prepared statement tells the types. Several in one text cannot be prepared, and what is wrong with one
-        // is told when it runs.
+        // Only a prepared statement reports column types. Ignore a failure here: multiple
+        // statements cannot be prepared together, and an invalid statement reports its error when
+        // it runs.
         let prepared = self.client.prepare(sql).await.ok();
         let types = prepared.iter().flat_map(|statement| statement.columns());
         let types: Vec<Type> = types.map(|column| column.type_().clone()).collect();
@@ -187,7 +191,7 @@ impl Session {
         Ok(messages)
     }
 
-    /// The first column of the first row.
+    /// Returns the first column of the first row.
     pub async fn value(&self, sql: &str) -> Result<Option<String>, Problem> {
         let rows = self.rows(sql).await?;
         Ok(rows.first().and_then(|row| row.get(0)).map(str::to_owned))
@@ -204,8 +208,9 @@ impl Drop for Session {
     }
 }
 
-/// Name of a column with a value that is not UTF-8. PostgreSQL does not convert names and statements that come from a
-/// database with another encoding, and the driver panics when it is asked for one.
+/// Returns the name of a column whose value is not UTF-8. PostgreSQL does not convert names and
+/// statements from a database with a different encoding, and the driver panics when such a value is
+/// accessed.
 fn unreadable(message: &SimpleQueryMessage) -> Option<&str> {
     let SimpleQueryMessage::Row(row) = message else { return None };
     let mut columns = row.columns().iter().enumerate();
@@ -224,12 +229,12 @@ fn config(to: &Connection, application_name: &str) -> Config {
     config
 }
 
-/// `text` as an SQL identifier.
+/// Quotes `text` as an SQL identifier.
 pub fn identifier(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-/// `text` as an SQL literal, whatever standard_conforming_strings says.
+/// Quotes `text` as an SQL literal that is valid for any value of standard_conforming_strings.
 pub fn literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     if quoted.contains('\\') {
@@ -247,7 +252,8 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{answering, fatal, listening};
 
-    /// Such a trigger that writes made every standby inaccessible: none of them could lead.
+    /// A login trigger that writes would make every standby inaccessible, so that none could become
+    /// the leader.
     #[tokio::test]
     async fn a_session_that_a_login_trigger_refuses_is_tried_without_it() {
         for (code, tried) in [("25006", vec![false, true]), ("28P01", vec![false])] {
@@ -272,7 +278,7 @@ mod tests {
         }
     }
 
-    /// One that is frozen takes the connection, or did before.
+    /// A frozen server still accepts the connection, or accepted it before it froze.
     #[tokio::test]
     async fn a_server_that_does_not_answer_is_given_up() {
         let (listener, to) = listening().await;
@@ -292,7 +298,7 @@ mod tests {
         assert!(opened.is_ok_and(|opened| opened.is_err()));
     }
 
-    /// A cluster that was being created was given up for one late login, and begun anew. Promise P7.
+    /// Otherwise one slow login would abandon and restart a bootstrap. Promise P7.
     #[tokio::test]
     async fn a_server_that_is_late_once_is_asked_again() {
         let (listener, to) = listening().await;
@@ -312,7 +318,8 @@ mod tests {
         assert_eq!(opened.map(drop), Ok(()));
     }
 
-    /// The daemon ended at each look, and `surus ctl query` as well. Source: dalibo/pg_activity#149.
+    /// Otherwise the daemon would crash at every poll, and so would `surus ctl query`. Source:
+    /// dalibo/pg_activity#149.
     #[tokio::test]
     async fn an_answer_in_another_encoding_is_a_problem() {
         let (listener, to) = listening().await;
@@ -335,7 +342,8 @@ mod tests {
         assert!(answer.is_err_and(|problem| problem.to_string().contains("`x`")));
     }
 
-    /// A busy server would be given up before its own limit, which may be longer, and a checkpoint be cut off.
+    /// Otherwise the client would give up on a busy server before the server's own timeout, and
+    /// would cancel a checkpoint.
     #[tokio::test]
     async fn a_statement_has_the_time_that_the_server_gives_it() {
         let usual = answering(|_| vec![String::new()]).await;
@@ -348,7 +356,8 @@ mod tests {
         assert_eq!(patient.limit, None);
     }
 
-    /// It is there, and busy: as one that is starting it would be shown without a problem.
+    /// Such a server is up but busy. If it were classified as starting, no problem would be
+    /// reported.
     #[tokio::test]
     async fn a_server_that_accepts_no_login_has_a_problem() {
         let (_silent, to) = listening().await;

@@ -1,4 +1,4 @@
-//! Putting the configuration files in place: atomically, 0600, the originals kept.
+//! Writes the configuration files atomically with mode 0600, and preserves the originals.
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -9,58 +9,61 @@ use surus_pure::postgres::guc::recovery::{setting_in, without, without_recovery}
 use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Configuration files to start with.
+/// The configuration files that the server starts with.
 #[derive(Clone, Debug, Default)]
 pub struct ConfFiles {
-    /// Text of postgresql.conf; `None` leaves the file as it is.
+    /// Contents of postgresql.conf, or `None` to leave the file unchanged.
     pub postgresql_conf: Option<String>,
-    /// Text of pg_hba.conf; `None` leaves the file as it is.
+    /// Contents of pg_hba.conf, or `None` to leave the file unchanged.
     pub pg_hba: Option<String>,
-    /// Text of pg_ident.conf; `None` leaves the file as it is.
+    /// Contents of pg_ident.conf, or `None` to leave the file unchanged.
     pub pg_ident: Option<String>,
-    /// Rules for a missing pg_hba.conf (`bootstrap.pg_hba`), appended to those in the data
-    /// directory. A copy of a server that keeps its files elsewhere has none.
+    /// Rules for a missing pg_hba.conf (`bootstrap.pg_hba`), appended to the rules in the data
+    /// directory. A base backup of a server that stores its configuration elsewhere contains no
+    /// rules.
     pub hba_where_missing: Vec<String>,
     /// The signal file to start with.
     pub signal: Signal,
-    /// Further arguments of the postmaster, `--name=value`.
+    /// Additional postmaster arguments, in the form `--name=value`.
     pub arguments: Vec<String>,
-    /// Keep recovery settings in postgresql.auto.conf, which a custom bootstrap wrote; otherwise
-    /// they are removed.
+    /// Whether to keep the recovery settings that a custom bootstrap wrote to postgresql.auto.conf.
+    /// Otherwise they are removed.
     pub keep_auto_conf: bool,
-    /// synchronous_standby_names is Surus's: one of ALTER SYSTEM, which would win, is removed.
+    /// Whether Surus manages synchronous_standby_names. If so, a value set with ALTER SYSTEM is
+    /// removed, because it would take precedence.
     pub owns_sync_names: bool,
-    /// Their number, drawn before the texts were put together ([`Held::begin_files`]
-    /// (super::held::Held::begin_files)): a reload never writes older ones over newer ones. 0: they are
-    /// always written.
+    /// Generation number, obtained from [`begin_files`](super::held::Held::begin_files) before the
+    /// contents were assembled. A reload never overwrites newer files with older ones. Files with
+    /// number 0 are always written.
     pub number: u64,
 }
 
-/// The signal file in the data directory at a start.
+/// The signal file in the data directory at server start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Signal {
-    /// No signal file: a primary.
+    /// No signal file, so the server starts as a primary.
     #[default]
     None,
     Standby,
     /// Point-in-time recovery of a custom bootstrap.
     Recovery,
-    /// The files that the custom bootstrap left.
+    /// Keep the files that the custom bootstrap left.
     Keep,
 }
 
 const SYNC_NAMES: &str = "synchronous_standby_names";
 
 impl Server {
-    /// postgresql.conf, by the name that it has here.
+    /// Returns the path of postgresql.conf under its configured name.
     pub fn conf_file(&self) -> PathBuf {
         self.config_dir().join(format!("{}.conf", self.conf_name))
     }
 
-    /// Its text. Until it is written under a name of the operator's, the file of the usual name counts.
+    /// Returns the contents of postgresql.conf. Falls back to the default file name until the file
+    /// with the configured name has been written.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn conf_text(&self) -> Result<Option<String>, Problem> {
         match self.files().read(&self.conf_file())? {
             None => self.files().read(&self.config_dir().join("postgresql.conf")),
@@ -68,8 +71,9 @@ impl Server {
         }
     }
 
-    /// True where a server that reads its settings from `running` takes nothing that is written here: it was started
-    /// with another directory or name of these files. Blocks.
+    /// Returns true if a server whose configuration file is `running` does not read the files
+    /// written here, because it was started with a different directory or file name. This call
+    /// blocks.
     pub fn is_read_elsewhere(&self, running: &str) -> bool {
         let (running, own) = (Path::new(running), self.conf_file());
         let place = |file: &Path| {
@@ -79,19 +83,22 @@ impl Server {
         running.is_absolute() && running != own && place(running) != place(&own)
     }
 
-    /// Name of the original one, which ours includes.
+    /// Returns the file name of the original configuration, which the generated postgresql.conf
+    /// includes.
     pub fn base_conf(&self) -> String {
         format!("{}.base.conf", self.conf_name)
     }
 
-    /// The argument by which `postgres` finds that file; `None`: it does without.
+    /// Returns the argument that `postgres` needs to find the configuration file, or `None` if the
+    /// file is in the default location.
     pub(crate) fn conf_argument(&self) -> Option<String> {
         let file = self.conf_file();
         let is_found = file == self.data_dir.join("postgresql.conf");
         (!is_found).then(|| format!("--config_file={}", file.display()))
     }
 
-    /// Writes the files that differ; false when all three were as they should be. Blocks.
+    /// Writes the files whose contents differ. Returns false if all three were up to date. This
+    /// call blocks.
     pub fn write_conf_files(&self, files: &ConfFiles) -> Result<bool, Problem> {
         self.held.note_files(files.number);
         self.make_inner_config_dir()?;
@@ -117,8 +124,9 @@ impl Server {
         Ok(changed)
     }
 
-    /// The spare copy of the original, by the usual name where it has no other: the data may be a copy of a server that
-    /// has no other name for these files, or this one had none before.
+    /// Returns the path of the backup copy of the original configuration. Falls back to the default
+    /// name if only that file exists, because the source of the base backup, or this server at an
+    /// earlier time, may have used the default name.
     fn spare_base(&self) -> Result<PathBuf, Problem> {
         let usual = self.data_dir.join("postgresql.base.conf.backup");
         let spare = self.data_dir.join(format!("{}.backup", self.base_conf()));
@@ -126,11 +134,11 @@ impl Server {
         Ok(if is_usual { usual } else { spare })
     }
 
-    /// Creates a directory of configuration files that lies in the data directory. Before initdb it cannot be there;
-    /// others are made at the daemon's start.
+    /// Creates the configuration directory if it is inside the data directory, where it cannot
+    /// exist before initdb. Other configuration directories are created when the daemon starts.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// Returns an error if the directory cannot be created.
     pub fn make_inner_config_dir(&self) -> Result<(), Problem> {
         let dir = self.config_dir();
         if !dir.starts_with(&self.data_dir) || !self.files().is_there(&self.data_dir)? {
@@ -140,8 +148,9 @@ impl Server {
         made.context(format_args!("postgresql.config_dir: {} cannot be made", dir.display()))
     }
 
-    /// The text of a postgresql.conf that lies elsewhere names the data directory, as what it includes
-    /// may name another one: pg_rewind and operators start `postgres` with this file alone.
+    /// Appends `data_directory` to a postgresql.conf that is not in the default location. An
+    /// included file may name a different data directory, and pg_rewind and operators start
+    /// `postgres` with only this file.
     fn with_data_directory(&self, text: &str) -> String {
         let data_dir = quoted(&self.data_dir.display().to_string());
         match self.conf_argument() {
@@ -150,8 +159,8 @@ impl Server {
         }
     }
 
-    /// Writes a missing pg_hba.conf or pg_ident.conf, with the text that [`Server::hba_at_hand`]
-    /// finds; existing files are left as they are.
+    /// Creates a missing pg_hba.conf or pg_ident.conf from the sources that [`Server::hba_at_hand`]
+    /// uses. Existing files are left unchanged.
     fn fill_missing(&self, lines: &[String]) -> Result<(), Problem> {
         for (name, lines) in [("pg_hba.conf", lines), ("pg_ident.conf", &[])] {
             let path = self.config_dir().join(name);
@@ -165,15 +174,16 @@ impl Server {
         Ok(())
     }
 
-    /// Text for a missing pg_hba.conf; `None` where no source has one.
+    /// Returns the contents for a missing pg_hba.conf, or `None` if no source provides any.
     ///
     /// # Errors
-    /// A source cannot be read.
+    /// Returns an error if a source cannot be read.
     pub fn hba_at_hand(&self, lines: &[String]) -> Result<Option<String>, Problem> {
         self.at_hand("pg_hba.conf", lines)
     }
 
-    /// The spare copy, which is complete; else the data directory's own file with `lines` appended.
+    /// Returns the backup copy, which is complete, or else the file in the data directory with
+    /// `lines` appended.
     fn at_hand(&self, name: &str, lines: &[String]) -> Result<Option<String>, Problem> {
         let spare = self.data_dir.join(format!("{name}.backup"));
         if let Some(text) = self.files().read(&spare)? {
@@ -186,8 +196,9 @@ impl Server {
         Ok(Some(format!("{}\n{}\n", own.unwrap_or_default(), lines.join("\n"))))
     }
 
-    /// Copies configuration files to other names in the data directory: some backup tools leave out
-    /// the usual names. Our own postgresql.conf is written again wherever it is needed.
+    /// Copies the configuration files to `.backup` names in the data directory, because some backup
+    /// tools exclude the standard names. The generated postgresql.conf is not copied, because it is
+    /// regenerated wherever it is needed.
     fn keep_spares(&self) -> Result<(), Problem> {
         let base = self.base_conf();
         for name in [base.as_str(), "pg_hba.conf", "pg_ident.conf"] {
@@ -199,7 +210,7 @@ impl Server {
         Ok(())
     }
 
-    /// Writes and removes signal files as wanted. Blocks.
+    /// Creates the requested signal file and removes the other. This call blocks.
     pub fn write_signal(&self, signal: Signal) -> Result<(), Problem> {
         let wanted = match signal {
             Signal::Keep => return Ok(()),
@@ -207,13 +218,13 @@ impl Server {
             Signal::Standby => Some("standby.signal"),
             Signal::Recovery => Some("recovery.signal"),
         };
-        // The wanted one first: at no moment does a standby look like a primary.
+        // Create the new file first, so that a standby never looks like a primary.
         if let Some(name) = wanted {
             self.files().write_if_changed(&self.data_dir.join(name), "")?;
         }
         for name in ["standby.signal", "recovery.signal"] {
             if wanted != Some(name) {
-                // PostgreSQL itself goes by them after a power cut.
+                // Remove durably, because PostgreSQL relies on these files after a power failure.
                 self.files().remove_for_good(&self.data_dir.join(name))?;
             }
         }
@@ -235,9 +246,11 @@ impl Server {
     }
 }
 
-/// Keeps the original postgresql.conf, which may be called `name` here, under the name that ours
-/// includes; never overwrites it. Once it is removed, it comes back from its `spare` copy in the
-/// data directory: ours in its place would include itself, and PostgreSQL not start.
+/// Preserves the original postgresql.conf, here called `name`, as the base file that the generated
+/// configuration includes. An existing base file is never overwritten.
+///
+/// A deleted base file is restored from its `spare` copy in the data directory. The generated file
+/// must not take its place, because it would include itself and PostgreSQL would not start.
 fn keep_base((dir, name): (&Path, &str), spare: &Path, files: Files<'_>) -> Result<(), Problem> {
     let own = format!("{name}.base.conf");
     let base = dir.join(&own);
@@ -255,7 +268,8 @@ fn keep_base((dir, name): (&Path, &str), spare: &Path, files: Files<'_>) -> Resu
             return files.write(&base, &text);
         }
     }
-    // initdb's own has the time zone and the locale. What a file includes lies beside it, and not here.
+    // Fall back to initdb's file, which sets the time zone and locale. Skip it if it has includes,
+    // because the included files are next to it and not in this directory.
     let includes = |text: &String| {
         let words = ["include", "include_if_exists", "include_dir"];
         words.iter().any(|word| setting_in(text, word).is_some())
@@ -264,8 +278,8 @@ fn keep_base((dir, name): (&Path, &str), spare: &Path, files: Files<'_>) -> Resu
     files.write(&base, &made.unwrap_or_default())
 }
 
-/// Lets `base` lead where the original at `path` leads, if that is a symbolic link: what an operator changes there goes
-/// on counting. False where it is none.
+/// If the original at `path` is a symlink, makes `base` a symlink to the same target, so that the
+/// operator's later changes there still apply. Returns false if `path` is not a symlink.
 fn link_alike(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Problem> {
     let Ok(target) = files.at(path, || fs::read_link(path)) else { return Ok(false) };
     files.remove(base)?;
@@ -273,8 +287,9 @@ fn link_alike(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Proble
     linked.context(format_args!("could not link {}", base.display())).map(|()| true)
 }
 
-/// This text without the files and directories that it includes and that are missing here, with which PostgreSQL does
-/// not start: Debian's includes `conf.d`, and the spare copy may be of another host.
+/// Returns `text` without the includes of files and directories that do not exist here, which would
+/// prevent PostgreSQL from starting. Debian's configuration includes `conf.d`, and the backup copy
+/// may come from another host.
 pub(crate) fn without_missing(text: &str, dir: &Path, files: Files<'_>) -> Result<String, Problem> {
     let is_there = |name: String| files.by_account(|| dir.join(name).try_exists());
     let mut left = String::new();

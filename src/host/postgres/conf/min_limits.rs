@@ -1,18 +1,22 @@
-//! Limits that must leave room for what lies in the data directory: else PostgreSQL ends as soon as it has started.
+//! Computes the minimum limits that the contents of the data directory require. With lower values,
+//! PostgreSQL exits immediately after startup.
 //!
-//! Source: what a start reads of slots (slot.c), prepared transactions (twophase.c) and subscriptions (origin.c).
+//! Source: the startup code for replication slots (slot.c), prepared transactions (twophase.c) and
+//! replication origins (origin.c).
 use crate::postgres::Server;
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::Problem;
 
-/// How far each subscription has come: 16 bytes for each, between a word and a checksum of four.
+/// File with the progress of each subscription: 16 bytes per origin, between a 4-byte magic number
+/// and a 4-byte checksum.
 const ORIGINS: &str = "pg_logical/replorigin_checkpoint";
 
 impl Server {
-    /// The least values of these settings with which PostgreSQL of this version starts here. Blocks.
+    /// Returns the minimum values of the settings with which PostgreSQL `version` starts on this
+    /// data directory. This call blocks.
     ///
     /// # Errors
-    /// What lies here cannot be read.
+    /// Returns an error if the data directory cannot be read.
     pub fn least_limits(&self, version: Version) -> Result<[(&'static str, u64); 2], Problem> {
         let slots = self.entries_kept("pg_replslot")?;
         let origins = if version.has(Feature::LIMIT_OF_ORIGINS) { 0 } else { self.origins()? };
@@ -20,7 +24,8 @@ impl Server {
         Ok([("max_replication_slots", slots.max(origins)), ("max_prepared_transactions", prepared)])
     }
 
-    /// Number of entries in this directory, without drafts (`.tmp`), which PostgreSQL removes at its start.
+    /// Returns the number of entries in `dir`, excluding temporary (`.tmp`) entries, which
+    /// PostgreSQL removes at startup.
     fn entries_kept(&self, dir: &str) -> Result<u64, Problem> {
         let all = self.files().entries(&self.data_dir.join(dir))?;
         Ok(all.iter().filter(|path| path.extension().is_none()).count() as u64)

@@ -1,23 +1,23 @@
-//! Libraries that PostgreSQL loads when it starts, or for each session: without one of them it does not start, or lets
-//! no client in.
+//! Checks the libraries that PostgreSQL loads at startup or for each session. If one is missing,
+//! PostgreSQL does not start or rejects all connections.
 use std::fs;
 use std::path::Path;
 
 use crate::os::procfs::beside;
 use crate::postgres::Server;
 
-/// Where the libraries lie, seen from the parent of the programs' directory.
+/// Possible library directories, relative to the parent of the binary directory.
 const PLACES: [&str; 4] = ["lib", "lib/postgresql", "lib64/pgsql", "lib/pgsql"];
-/// One that PostgreSQL itself brings.
+/// A library that ships with PostgreSQL, used to identify the library directory.
 const OWN: &str = "libpqwalreceiver.so";
-/// The setting whose libraries any account may choose, and their folder.
+/// The setting that any role can set, and the subdirectory from which its libraries are loaded.
 const ANYBODYS: (&str, &str) = ("local_preload_libraries", "plugins");
 
 impl Server {
-    /// The first library that `setting` would name as in `named` and that is not installed; `None` also where they are
-    /// looked for in a place that is not known, or cannot be looked at.
+    /// Returns the first library in `named`, a value for `setting`, that is not installed. Also
+    /// returns `None` if the library directory is unknown or cannot be checked.
     pub async fn missing_library(&self, setting: &str, named: &str) -> Option<String> {
-        // Other places are an operator's own.
+        // Only the default path is checked. A custom path is the operator's responsibility.
         let path = self.configured("dynamic_library_path").await.ok()?;
         let programs = fs::canonicalize(self.program("postgres")).ok()?;
         let home = programs.parent()?.parent()?;
@@ -36,7 +36,7 @@ impl Server {
     }
 }
 
-/// False only where the system says that there is no such file.
+/// Returns false only if the OS reports that the file does not exist.
 fn may_be_there(file: &Path) -> bool {
     file.try_exists().unwrap_or(true)
 }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
 
-    /// A change of the configuration was refused for it.
+    /// Otherwise a valid configuration change would be rejected.
     #[tokio::test]
     async fn a_library_that_cannot_be_looked_at_is_not_missing() {
         let dir = tempfile::tempdir().expect("a directory");

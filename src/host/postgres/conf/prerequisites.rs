@@ -1,5 +1,5 @@
-//! What PostgreSQL needs of this machine when it starts, and does not look for while it only reads its settings: the
-//! files of its certificate, places for its log and its sockets, memory, and an io_uring.
+//! Checks the host resources that PostgreSQL needs at startup but does not check when it only reads
+//! its settings: TLS files, log and socket directories, memory, and io_uring.
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,18 +12,18 @@ use crate::postgres::datadir::tls_files::inside;
 use surus_pure::config::value::scalar::{parse_bool, parse_int};
 use surus_pure::postgres::guc::settings::{Parameters, directories};
 
-/// Files that a server with `ssl` reads. It does not start without one that is named.
+/// Files that a server with `ssl` enabled reads. It does not start if a configured file is missing.
 const TLS_FILES: [&str; 4] = ["ssl_cert_file", KEY, "ssl_ca_file", "ssl_crl_file"];
 const KEY: &str = "ssl_key_file";
 const SOCKETS: &str = "unix_socket_directories";
-/// `shared_buffers` counts in blocks of this size where no unit is written.
+/// The unit of `shared_buffers` in kB if none is specified.
 const BLOCK_KB: i64 = 8;
-/// The number of huge pages that the kernel makes when they are asked for.
+/// File with the number of additional huge pages that the kernel can allocate on demand.
 const FURTHER_PAGES: &str = "/proc/sys/vm/nr_overcommit_hugepages";
 
 impl Server {
-    /// The first changed setting with which PostgreSQL would not start again on this machine, and what is missing;
-    /// `None` also where that cannot be told.
+    /// Returns the first changed setting that would prevent PostgreSQL from restarting on this
+    /// host, and the reason. Also returns `None` if this cannot be determined.
     pub async fn unmet_need(&self, changed: &Parameters) -> Option<(&'static str, String)> {
         if let Some(unfit) = self.unfit_tls_file(changed).await {
             return Some(unfit);
@@ -51,7 +51,8 @@ impl Server {
         Some((name, lacks.to_owned()))
     }
 
-    /// The directory of PostgreSQL's own log, where it could not begin one: a running server keeps the one that it has.
+    /// Returns the log directory if PostgreSQL could not create a log file in it. A running server
+    /// does not notice, because it keeps its current file open.
     async fn closed_log_directory(&self, changed: &Parameters) -> Option<PathBuf> {
         let is_about_log = |name: &&str| given(changed, name).is_some();
         if !["log_directory", "logging_collector"].iter().any(is_about_log) {
@@ -64,7 +65,8 @@ impl Server {
         self.takes_no_files(&dir).await.then_some(dir)
     }
 
-    /// The first directory in which it could make no socket: a running server keeps those that it has.
+    /// Returns the first directory in which PostgreSQL could not create a socket. A running server
+    /// does not notice, because it keeps its existing sockets.
     async fn closed_socket_directory(&self, changed: &Parameters) -> Option<PathBuf> {
         for dir in directories(given(changed, SOCKETS)?) {
             if self.takes_no_files(dir).await {
@@ -79,7 +81,7 @@ impl Server {
         let Some(there) = above.find(|dir| self.files().is_there(dir) != Ok(false)) else {
             return false;
         };
-        // A missing one is made at the start, by root if the daemon is.
+        // A missing directory is created at startup, by root if the daemon runs as root.
         let is_made = there != dir && self.run_as.is_some();
         !is_made && (self.refuses(there, "-w").await || self.refuses(there, "-x").await)
     }
@@ -94,7 +96,7 @@ impl Server {
         if !wants || !has_no_huge_pages(meminfo, &further) {
             return false;
         }
-        // /proc/meminfo counts those of the usual size alone.
+        // /proc/meminfo only counts huge pages of the default size.
         let size = self.changed_setting(changed, "huge_page_size").await;
         size.as_deref() == Some("0")
     }
@@ -104,7 +106,8 @@ impl Server {
         method.eq_ignore_ascii_case("io_uring") && io_uring::is_refused(self.run_as.as_ref()).await
     }
 
-    /// The first file of the certificate with which PostgreSQL does not start, and the reason.
+    /// Returns the first TLS file setting that would prevent PostgreSQL from starting, and the
+    /// reason.
     async fn unfit_tls_file(&self, changed: &Parameters) -> Option<(&'static str, String)> {
         let is_about_tls = |name: &&str| given(changed, name).is_some();
         if !TLS_FILES.iter().chain(&["ssl"]).any(is_about_tls) {
@@ -126,7 +129,7 @@ impl Server {
             if self.refuses(&path, "-r").await {
                 return Some((name, format!("PostgreSQL's account may not read {shown}")));
             }
-            // At a start the mode of one in the data directory is mended.
+            // The mode of a key inside the data directory is fixed at startup.
             if name == KEY && inside(&self.data_dir, &named).is_none() && self.is_open_key(&path) {
                 return Some((name, format!("{shown} is not its account's alone (mode 0600)")));
             }
@@ -134,7 +137,7 @@ impl Server {
         None
     }
 
-    /// True for a key that PostgreSQL refuses for its owner or its mode.
+    /// Returns true if PostgreSQL rejects the key because of its owner or mode.
     fn is_open_key(&self, path: &Path) -> bool {
         let own = self.run_as.as_ref().map(|account| account.uid);
         let own = own.unwrap_or_else(|| rustix::process::geteuid().as_raw());
@@ -142,7 +145,8 @@ impl Server {
         meta.is_ok_and(|meta| refuses_key(meta.uid(), meta.mode(), own))
     }
 
-    /// The value that a setting has with these changes; `None`: PostgreSQL does not tell.
+    /// Returns the value of a setting after the changes, or `None` if PostgreSQL does not report
+    /// it.
     async fn changed_setting(&self, changed: &Parameters, name: &str) -> Option<String> {
         match given(changed, name) {
             Some(value) => Some(value.to_owned()),
@@ -160,8 +164,9 @@ fn is_on(value: &str) -> bool {
     parse_bool(&Value::from(value)) == Some(true)
 }
 
-/// True where PostgreSQL, which runs as `own`, takes no key of this owner and mode. One of root's may be its group's to
-/// read. Source: the manual, "Secure TCP/IP Connections with SSL".
+/// Returns true if PostgreSQL, running as the user `own`, rejects a key with this owner and mode. A
+/// root-owned key may be group-readable. Source: PostgreSQL manual, "Secure TCP/IP Connections with
+/// SSL".
 fn refuses_key(owner: u32, mode: u32, own: u32) -> bool {
     match owner {
         _ if owner == own => mode & 0o077 != 0,
@@ -170,20 +175,20 @@ fn refuses_key(owner: u32, mode: u32, own: u32) -> bool {
     }
 }
 
-/// A figure of /proc/meminfo; those of memory are in kB.
+/// Returns a value from /proc/meminfo. Memory sizes are in kB.
 fn figure(meminfo: &str, name: &str) -> Option<i64> {
     let mut lines = meminfo.lines().filter_map(|line| line.split_once(':'));
     let (_, text) = lines.find(|(other, _)| *other == name)?;
     text.trim().trim_end_matches(" kB").parse().ok()
 }
 
-/// True where the kernel has set no huge pages aside, and makes no further ones when they are asked for.
+/// Returns true if the kernel has no reserved huge pages and cannot allocate any on demand.
 fn has_no_huge_pages(meminfo: &str, further: &str) -> bool {
     figure(meminfo, "HugePages_Total") == Some(0) && further.trim() == "0"
 }
 
-/// True where the kernel refuses that much shared memory, by the text of /proc/meminfo: it is more than all memory and
-/// swap together.
+/// Returns true if `shared_buffers` exceeds the total of memory and swap in `meminfo`, in which
+/// case the kernel refuses the allocation.
 pub(crate) fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
     let size = Value::from(shared_buffers);
     let blocks = parse_int(&size, None).map(|blocks| blocks.saturating_mul(BLOCK_KB));
@@ -197,12 +202,13 @@ pub(crate) fn is_too_much(shared_buffers: &str, meminfo: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// A change of `log_directory` was refused then, as if PostgreSQL's account might not write there.
+    /// Otherwise a change of `log_directory` would be rejected as if the directory were not
+    /// writable.
     #[tokio::test]
     async fn nothing_is_refused_where_nothing_can_be_asked() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        // No program can be started with such a word.
+        // No command can be started with a NUL byte in an argument.
         let place = dir.path().join("log\0");
         assert_eq!(server.allows(&place, "-w").await, None);
         assert!(!server.takes_no_files(&place).await);
@@ -219,7 +225,7 @@ mod tests {
         assert!(!is_too_much("9TB", ""), "it is not known");
     }
 
-    /// With Debian's own key, which is root's and a group's, PostgreSQL starts.
+    /// PostgreSQL starts with Debian's default key, which is owned by root and readable by a group.
     #[test]
     fn a_key_is_its_owners_or_roots() {
         for (owner, mode, expected) in [

@@ -1,8 +1,9 @@
-//! The restore_command that a replica method's tool wrote, kept where the method's section asks for
-//! it.
+//! Saves the restore_command that a replica method's tool wrote, if the method's configuration
+//! requests that.
 //!
-//! It does not stay in postgresql.auto.conf, where it would win over our own files for ever, but
-//! lies beside the data directory and is written into every standby's settings that name none.
+//! The command is not left in postgresql.auto.conf, where it would permanently override the
+//! generated files. It is stored in the state directory and added to the standby configuration
+//! whenever that has no restore_command.
 use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
@@ -13,19 +14,21 @@ use surus_pure::problem::Problem;
 const NAME: &str = "restore_command";
 
 impl Server {
-    /// Text of postgresql.auto.conf, where ALTER SYSTEM and backup tools write; empty where there is none.
+    /// Returns the contents of postgresql.auto.conf, which ALTER SYSTEM and backup tools write, or
+    /// an empty string if it does not exist.
     pub async fn auto_conf(&self) -> Result<String, Problem> {
         let server = self.clone();
         let read = move || server.files().read(&server.data_dir.join("postgresql.auto.conf"));
         Ok(blocking(read).await??.unwrap_or_default())
     }
 
-    /// The restore_command that the tool left in postgresql.auto.conf; `None`: none.
+    /// Returns the restore_command that the tool left in postgresql.auto.conf, if any.
     pub async fn restore_command_of_tool(&self) -> Result<Option<String>, Problem> {
         Ok(setting_in(&self.auto_conf().await?, NAME).filter(|command| !command.is_empty()))
     }
 
-    /// Keeps the command for as long as this copy exists; `None` forgets that of an earlier copy.
+    /// Saves the command for the lifetime of this copy. `None` removes the command saved for an
+    /// earlier copy.
     pub async fn keep_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
         let (server, path) = (self.clone(), self.kept());
         blocking(move || match command {
@@ -35,10 +38,11 @@ impl Server {
         .await?
     }
 
-    /// The kept command. Blocks for the time of reading a small file.
+    /// Returns the saved command. Blocks while reading a small file.
     ///
     /// # Errors
-    /// It cannot be read: without it a standby may miss WAL that only the archive has.
+    /// Returns an error if the file cannot be read. Without the command, a standby may miss WAL
+    /// that only the archive has.
     pub fn kept_restore_command(&self) -> Result<Option<String>, Problem> {
         self.files().read(&self.kept())
     }

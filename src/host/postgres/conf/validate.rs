@@ -1,8 +1,10 @@
-//! Finds the settings and rules that PostgreSQL refuses, before a server has to read them.
+//! Finds the settings and authentication rules that PostgreSQL rejects, before a server has to read
+//! them.
 //!
-//! A running server ignores a configuration that it cannot load, but its next start fails, on
-//! every node. So the `postgres` binary is run on the configuration in a scratch directory. Its
-//! messages are only shown to the operator: a refused entry is identified by bisection.
+//! A running server ignores a configuration that it cannot load, but its next start then fails on
+//! every node. The `postgres` binary is therefore run on the configuration in a scratch directory.
+//! A rejected entry is identified by bisection; the binary's messages are only shown to the
+//! operator.
 mod known;
 mod output;
 mod trial;
@@ -20,18 +22,18 @@ use trial::{Step, Trial};
 
 pub(crate) use output::reason;
 
-/// Refused settings by name, each with the message of PostgreSQL.
+/// Rejected settings by name, each with PostgreSQL's error message.
 pub type Refused = BTreeMap<String, String>;
 
 /// Selects what a check takes into account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// The entries themselves, but not the resources of this host that they need.
+    /// The entries themselves, but not the host resources that they need.
     Portable,
-    /// Like `Portable`, for entries that are omitted from the files when refused. A failed start
-    /// is never attributed to a parameter that must be equal on all nodes.
+    /// Like `Portable`, for entries that are omitted from the files if rejected. A failed start is
+    /// never attributed to a parameter that must be equal on all nodes.
     Stored,
-    /// Also the memory of this host and, with `tls`, its certificate files.
+    /// The entries, the memory of this host and, with `tls`, its certificate files.
     Host { tls: bool },
 }
 
@@ -46,7 +48,7 @@ pub(crate) struct Subject<'a> {
     pub base: Option<&'a Path>,
 }
 
-/// An entry that PostgreSQL refuses.
+/// An entry that PostgreSQL rejects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub entry: Entry,
@@ -69,7 +71,7 @@ impl Refusal {
 /// The result of a check of PostgreSQL's configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    /// The refusals that are known without running the binary.
+    /// The rejections that are known without running the binary.
     known: Vec<Refusal>,
     /// The entries that were given to the binary; `None` if the next check must run it again.
     tried: Option<Vec<Entry>>,
@@ -86,14 +88,14 @@ impl Verdict {
         self.refusals().any(|refusal| refusal.entry == *entry)
     }
 
-    /// Returns the reason why the check is incomplete. Entries may then be invalid although they
-    /// are not among the refusals.
+    /// Returns the reason why the check is incomplete. Entries may then be invalid even though they
+    /// were not rejected.
     pub(crate) fn failure(&self) -> Option<&Problem> {
         self.failure.as_ref()
     }
 
-    /// Makes the next check try the refused entries again. Their cause may have been removed, for
-    /// example by the installation of a locale.
+    /// Makes the next check retry the rejected entries. The cause may have been fixed, for example
+    /// by installing a locale.
     pub(crate) fn expire_refusals(&mut self) {
         if !self.found.is_empty() {
             self.tried = None;
@@ -102,10 +104,10 @@ impl Verdict {
 }
 
 impl Server {
-    /// Finds the `parameters` that the binary refuses when it reads them.
+    /// Returns the `parameters` that the binary rejects when it reads them.
     ///
     /// # Errors
-    /// The binary could not be run, or its files could not be written.
+    /// Returns an error if the binary could not be run or its files could not be written.
     pub async fn refused_settings(&self, parameters: &Parameters) -> Result<Refused, Problem> {
         let trial = Trial::begin(self, Scope::Portable).await?;
         let mut found = Vec::new();
@@ -114,7 +116,7 @@ impl Server {
         Ok(found.into_iter().map(|refusal| (refusal.entry.name, refusal.reason)).collect())
     }
 
-    /// Finds the entries that PostgreSQL refuses. The binary is not run if `previous` has the
+    /// Finds the entries that PostgreSQL rejects. The binary is not run if `previous` has the
     /// result for the same entries.
     pub(crate) async fn check_entries(&self, subject: Subject<'_>, previous: &Verdict) -> Verdict {
         let Subject { entries, segment_bytes, .. } = subject;
@@ -136,7 +138,7 @@ impl Server {
             verdict.tried = Some(rest);
             return verdict;
         }
-        // A failed check does not make a refused entry valid.
+        // A failed check does not make a rejected entry valid.
         for refusal in previous.refusals().filter(|refusal| rest.contains(&refusal.entry)) {
             if !verdict.refuses(&refusal.entry) {
                 verdict.found.push(refusal.clone());
@@ -155,7 +157,8 @@ impl Server {
             wanted.cloned().collect()
         };
         let mut trial = Trial::begin(self, scope).await?;
-        // Separately, because PostgreSQL validates only the last value of a name in a file.
+        // Check each kind separately, because PostgreSQL validates only the last value of a
+        // parameter in a file.
         let parameters = read(&trial, of_kind(Kind::Parameter), found).await?;
         read(&trial, of_kind(Kind::Recovery), found).await?;
         read(&trial, of_kind(Kind::StandbyCluster), found).await?;
@@ -188,9 +191,9 @@ async fn read(
     searched.map_err(|reason| problem!("postgres fails even with an empty configuration: {reason}"))
 }
 
-/// Adds to `found` each of the `suspects` that PostgreSQL refuses together with the accepted
+/// Adds to `found` each of the `suspects` that PostgreSQL rejects in combination with the accepted
 /// entries, and returns the accepted entries. The inner error is the reason why PostgreSQL already
-/// refuses `accepted` alone; no suspect is at fault in that case.
+/// rejects `accepted` by itself, in which case no suspect is at fault.
 async fn search(
     trial: &Trial<'_>,
     step: Step,
@@ -205,7 +208,7 @@ async fn search(
         {
             return Ok(Err(reason));
         }
-        // Invariant: the first `good` suspects are accepted, and the first `bad` are refused.
+        // Invariant: the first `good` suspects are accepted, and the first `bad` are rejected.
         let (mut good, mut bad) = (0, suspects.len());
         while bad - good > 1 {
             let middle = good.midpoint(bad);

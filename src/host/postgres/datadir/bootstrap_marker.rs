@@ -1,8 +1,9 @@
-//! The mark of a cluster that is being created, and files that a restored one needs to start.
+//! Manages the marker file of a cluster that is being bootstrapped, and the files that a restored
+//! cluster needs in order to start.
 //!
-//! From the first byte until every role exists and every script has run the directory carries a
-//! mark, so that no later life of the daemon takes it for a complete cluster. The mark names the
-//! phase: a finished restore is continued, not repeated.
+//! The marker exists from before the first write until all roles exist and all scripts have run, so
+//! that a restarted daemon does not mistake the directory for a complete cluster. The marker
+//! records the phase, so that bootstrap continues after a finished restore instead of repeating it.
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -14,19 +15,19 @@ use surus_pure::postgres::connection_security::requires_channel_binding;
 use surus_pure::problem::{Problem, problem};
 
 const MARK: &str = "bootstrap";
-/// Name of the pg_hba file that admits this machine without a password while the restored passwords
-/// are unknown.
+/// Name of the pg_hba file that allows local connections without a password while the restored
+/// passwords are unknown.
 const TRUSTING_HBA: &str = "surus_recovery_hba.conf";
 
-/// Phase of the creation of a cluster.
+/// Phase of a cluster bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// The method runs, or was interrupted.
+    /// The bootstrap method is running or was interrupted.
     Restoring,
-    /// The method succeeded.
+    /// The bootstrap method succeeded.
     Restored,
-    /// The recovery settings are written: from here on PostgreSQL itself knows whether recovery is
-    /// done.
+    /// The recovery settings have been written. From now on PostgreSQL itself tracks whether
+    /// recovery has finished.
     Recovering,
     /// The operator's script succeeded.
     Scripted,
@@ -39,15 +40,15 @@ const PHASES: [(Phase, &str); 4] = [
     (Phase::Scripted, "scripted"),
 ];
 
-/// Content of the mark.
+/// Contents of the marker file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapMarker {
-    /// Phase that the creation has reached.
+    /// Phase that the bootstrap has reached.
     pub phase: Phase,
     /// `initdb`, or the name of the custom method.
     pub method: String,
-    /// Checksum of the method's whole section, by which a changed section counts as another
-    /// restore; `-` for initdb.
+    /// Checksum of the method's configuration section, or `-` for initdb. A changed section is
+    /// treated as a different restore.
     print: String,
 }
 
@@ -57,7 +58,8 @@ impl BootstrapMarker {
     }
 
     pub fn of_method(method: &CustomMethod) -> BootstrapMarker {
-        // The mark outlives the program that wrote it: a hash that is the same in every build.
+        // The marker outlives the process that wrote it, so the hash must be the same in every
+        // build.
         let print = format!("{:08x}", crc32fast::hash(format!("{method:?}").as_bytes()));
         BootstrapMarker { phase: Phase::Restoring, method: method.name.clone(), print }
     }
@@ -70,8 +72,8 @@ impl BootstrapMarker {
         (&self.method, &self.print) == (&other.method, &other.print)
     }
 
-    /// True for a custom restore that succeeded: it may have taken hours, and is moved aside, not
-    /// removed.
+    /// Returns true for a custom restore that succeeded. It may have taken hours, so its data is
+    /// moved aside instead of being removed.
     pub fn is_worth_keeping(&self) -> bool {
         self.phase > Phase::Restoring && self.print != "-"
     }
@@ -95,18 +97,19 @@ impl BootstrapMarker {
 }
 
 impl Server {
-    /// The mark of a creation that was begun here and is not sealed; none counts beside an empty directory, as a method
-    /// that ends well may have left nothing. Blocks.
+    /// Returns the marker of an unfinished bootstrap. The marker is ignored if the data directory
+    /// is empty, because a method can succeed without creating any files. This call blocks.
     ///
     /// # Errors
-    /// The mark or the directory cannot be read: a finished restore may lie here.
+    /// Returns an error if the marker or the directory cannot be read. The directory may then
+    /// contain a finished restore.
     pub fn bootstrap_marker(&self) -> Result<Option<BootstrapMarker>, Problem> {
         let is_empty = self.files().is_empty(&self.data_dir)?;
         let mark = self.unfinished()?.filter(|_| !is_empty);
         Ok(mark.as_deref().and_then(BootstrapMarker::parse))
     }
 
-    /// Moves the mark on; never back.
+    /// Advances the marker. Never returns to an earlier phase of the same bootstrap.
     pub async fn mark_bootstrap(&self, bootstrap_marker: &BootstrapMarker) -> Result<(), Problem> {
         let (server, bootstrap_marker) = (self.clone(), bootstrap_marker.clone());
         let mark = move || match server.bootstrap_marker()? {
@@ -120,7 +123,7 @@ impl Server {
         self.held.changing(mark).await?
     }
 
-    /// Ends the creation: the directory counts as complete.
+    /// Finishes the bootstrap, after which the data directory is treated as complete.
     pub async fn seal(&self) -> Result<(), Problem> {
         let server = self.clone();
         let seal = move || {
@@ -131,8 +134,9 @@ impl Server {
         self.held.changing(seal).await?
     }
 
-    /// Puts back configuration files that a backup of a managed cluster holds under another name,
-    /// and removes `triggers` and `promote`: an order to promote the original is none to the copy.
+    /// Restores the configuration files that a backup of a managed cluster contains under different
+    /// names. Also removes `triggers` and `promote`, because a request to promote the original
+    /// cluster does not apply to the restored one.
     pub async fn complete_restored(&self, triggers: Vec<String>) -> Result<(), Problem> {
         let server = self.clone();
         let complete = move || {
@@ -164,7 +168,8 @@ impl Server {
         self.files().write(&dir.join(name), &text)
     }
 
-    /// Writes the pg_hba file that admits only this machine, without a password; returns its path.
+    /// Writes the pg_hba file that allows only local connections, without a password, and returns
+    /// its path.
     pub async fn write_trusting_hba(&self, text: String) -> Result<String, Problem> {
         let (path, server) = (trusting_hba(&self.data_dir), self.clone());
         let name = path.display().to_string();
@@ -183,7 +188,7 @@ impl Server {
         self
     }
 
-    /// Renames the postmaster's log, so that the new one begins with the next start.
+    /// Rotates the server log, so that the next start writes to a new file.
     pub async fn put_log_away(&self) -> Result<(), Problem> {
         let (server, path) = (self.clone(), self.log_path());
         let older = procfs::beside(&path, ".1");
@@ -196,8 +201,8 @@ impl Server {
         .await?
     }
 
-    /// Activity of the startup process by its title: `recovering 0000…`, `waiting for 0000…`;
-    /// `None` where none is found.
+    /// Returns the activity in the process title of the startup process, such as `recovering 0000…`
+    /// or `waiting for 0000…`, or `None` if there is none.
     pub async fn startup_doing(&self) -> Option<String> {
         let server = self.clone();
         let look = move || server.place(None)?.inhabitants();
@@ -208,16 +213,17 @@ impl Server {
         })
     }
 
-    /// Text of the history file of `timeline`; `None` where it is absent, as on timeline 1. Blocks.
+    /// Returns the contents of the history file of `timeline`, or `None` if it does not exist, as
+    /// for timeline 1. This call blocks.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn history_text(&self, timeline: u32) -> Result<Option<String>, Problem> {
         self.files().read(&self.data_dir.join(format!("pg_wal/{timeline:08X}.history")))
     }
 }
 
-/// Path of the pg_hba file that admits this machine during recovery.
+/// Returns the path of the pg_hba file that allows local connections during recovery.
 pub fn trusting_hba(data_dir: &Path) -> PathBuf {
     data_dir.join(TRUSTING_HBA)
 }

@@ -1,9 +1,9 @@
-//! Identity of this copy of the cluster: a random number in a file beside the data, drawn when the
-//! copy was made.
+//! The copy ID, which identifies this node's copy of the cluster data. It is a random number that
+//! is generated when the copy is made.
 //!
-//! Synchronous standbys are counted by name, and a name may belong to another copy today. The file
-//! is in the data directory, so that it moves with the data; a node that copies it draws its own
-//! number before a server runs on the copy.
+//! Synchronous standbys are tracked by name, but a name may since have passed to a different copy.
+//! The ID is stored in a file in the data directory, so that it moves with the data. A node that
+//! copies the data generates its own ID before it starts a server on the copy.
 use crate::os::procfs::blocking;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
@@ -12,22 +12,24 @@ use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 const FILE: &str = "surus.copy";
-/// File with the same number in the state directory, by which this node knows the copy as its own.
+/// File in the state directory with the same ID, by which this node recognizes the copy as its own.
 const NOTE: &str = "copy";
-/// File there with the number of a copy, and the timeline on which that accepted writes while another member led.
+/// File in the state directory with a copy ID and the timeline on which that copy accepted writes
+/// while another member was the leader.
 const BESIDE: &str = "beside";
 
-/// The timeline on which a copy was a second primary.
+/// The timeline on which a copy acted as a second primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beside {
-    /// Its number.
+    /// The timeline ID.
     pub timeline: u32,
-    /// Its history, oldest switch first, empty where there is none; `None`: not read yet.
+    /// The timeline history, oldest switch first. Empty if there is no history, and `None` if it
+    /// has not been read yet.
     pub way: Option<Vec<Switch>>,
 }
 
 impl Server {
-    /// Draws and stores a new number for this copy; returns it.
+    /// Generates, stores and returns a new copy ID.
     pub async fn name_copy(&self) -> Result<CopyId, Problem> {
         let (server, id) = (self.clone(), random_id());
         blocking(move || {
@@ -41,7 +43,7 @@ impl Server {
         Ok(id)
     }
 
-    /// Number of this copy; a new one where it has none that this node gave.
+    /// Returns the copy ID, generating a new one unless this node assigned the current one.
     pub async fn number_copy(&self) -> Result<CopyId, Problem> {
         match self.copy_id().await? {
             0 => self.name_copy().await,
@@ -61,11 +63,11 @@ impl Server {
         blocking(move || server.files().write_note(&server.state_dir.join(NOTE), &text)).await?
     }
 
-    /// True when this node gave the number `id` to its copy. A number left by an earlier cluster,
-    /// by an earlier state directory or by the source of the copy does not count.
+    /// Returns true if this node assigned `id` to its copy. An ID left by an earlier cluster, an
+    /// earlier state directory or the source of the copy is not recognized.
     ///
     /// # Errors
-    /// The note cannot be read.
+    /// Returns an error if the state file cannot be read.
     pub async fn knows_copy(&self, id: CopyId) -> Result<bool, Problem> {
         let server = self.clone();
         let read = move || server.files().read(&server.state_dir.join(NOTE));
@@ -74,11 +76,11 @@ impl Server {
         Ok(id != 0 && noted == Some(id))
     }
 
-    /// Remembers that this copy accepts writes on this timeline while another member leads. Made a standby again, it
-    /// has a control file that says nothing of it.
+    /// Records that this copy accepts writes on `timeline` while another member is the leader. Once
+    /// the server is a standby again, its control file no longer shows this.
     ///
     /// # Errors
-    /// The note cannot be written.
+    /// Returns an error if the state file cannot be written.
     pub async fn note_beside(&self, timeline: u32) -> Result<(), Problem> {
         let text = format!("{:016x} {timeline}\n", self.copy_id().await?);
         let server = self.clone();
@@ -90,10 +92,10 @@ impl Server {
         .await?
     }
 
-    /// The timeline that was noted so of the copy with this number; `None`: none was.
+    /// Returns the timeline on which the copy `id` was recorded as a second primary, if any.
     ///
     /// # Errors
-    /// The note cannot be read.
+    /// Returns an error if the state file cannot be read.
     pub async fn beside_on(&self, id: CopyId) -> Result<Option<u32>, Problem> {
         let server = self.clone();
         let read = move || server.files().read(&server.state_dir.join(BESIDE));
@@ -103,10 +105,11 @@ impl Server {
         Ok(noted.and_then(|(_, timeline)| timeline.parse().ok()))
     }
 
-    /// Number in the data directory; 0 where there is none.
+    /// Returns the copy ID stored in the data directory, or 0 if there is none.
     ///
     /// # Errors
-    /// The file cannot be read: a new number would make another copy of this one.
+    /// Returns an error if the file cannot be read. Generating a new ID in that case would make the
+    /// data look like a different copy.
     pub async fn copy_id(&self) -> Result<CopyId, Problem> {
         let server = self.clone();
         let text = blocking(move || server.files().read(&server.data_dir.join(FILE))).await??;
@@ -118,7 +121,7 @@ impl Server {
 mod tests {
     use super::*;
 
-    /// A copy brings the number of its source along.
+    /// A base backup contains the copy ID of its source.
     #[tokio::test]
     async fn a_number_counts_where_this_node_gave_it() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -133,7 +136,7 @@ mod tests {
         assert!(next != own && server.copy_id().await == Ok(next));
     }
 
-    /// Before its first start the machine may boot without the disk of the data directory.
+    /// The host may reboot without the data directory's disk before the server's first start.
     #[tokio::test]
     async fn it_is_noted_where_a_new_copy_lies() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -142,7 +145,7 @@ mod tests {
         assert!(dir.path().join("locations").exists());
     }
 
-    /// It counted for the copy that replaces it, too.
+    /// The record must not apply to the copy that replaces it.
     #[tokio::test]
     async fn what_a_copy_wrote_beside_the_leader_goes_with_it() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,7 @@
-//! Files of a cluster outside its data directory: the target of pg_wal, and tablespaces.
+//! Finds a cluster's files outside its data directory: the target of pg_wal, and tablespaces.
 //!
-//! Only names that PostgreSQL itself makes count as ours; whatever else lies there is left alone.
+//! Only names that PostgreSQL itself creates are treated as part of the cluster. All other files
+//! are left untouched.
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,25 +10,25 @@ use crate::os::fs::Files;
 use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Name of the file in pg_wal by which the disk is tried.
+/// Name of the file in pg_wal that is used to probe the disk.
 pub const DISK_PROBE: &str = "surus.disk";
 
-/// A symbolic link out of the data directory, and the entries of its target that belong to this
-/// cluster.
+/// A symlink out of the data directory, and the entries of its target that belong to this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outside {
-    /// Path of the symbolic link, below the data directory.
+    /// Path of the symlink inside the data directory.
     pub link: PathBuf,
-    /// The directory that the link names, canonical.
+    /// Canonical path of the target directory.
     pub target: PathBuf,
-    /// The entries of `target` that are this cluster's.
+    /// The entries of `target` that belong to this cluster.
     pub ours: Vec<PathBuf>,
     /// True for pg_wal, false for a tablespace.
     pub wal: bool,
 }
 
-/// All links of a data directory whose targets exist. `catalog_version` comes from pg_control;
-/// without it the tablespace directories of this major version count. Blocks.
+/// Returns the pg_wal and tablespace symlinks of a data directory whose targets exist.
+/// `catalog_version` comes from pg_control; without it, all tablespace directories of this major
+/// version are included. This call blocks.
 pub fn outside(
     files: Files<'_>,
     data_dir: &Path,
@@ -54,19 +55,21 @@ pub fn outside(
     Ok(found)
 }
 
-/// The WAL in a directory, and what PostgreSQL keeps beside it. Blocks.
+/// Returns the WAL files in a directory, together with PostgreSQL's related files. This call
+/// blocks.
 pub fn wal_in(files: Files<'_>, dir: &Path) -> Result<Vec<PathBuf>, Problem> {
     entries_where(files, dir, is_wal_name)
 }
 
-/// True for the name of a cluster's directory in a tablespace: `PG_15_202209061`.
+/// Returns true for the name of a cluster's directory in a tablespace, such as `PG_15_202209061`.
 pub fn is_in_tablespace(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let numbers = name.strip_prefix("PG_").and_then(|numbers| numbers.split_once('_'));
     numbers.is_some_and(|(major, catalog)| all_digits(major) && all_digits(catalog))
 }
 
-/// The directory that a link names; `None` where there is no link, or nothing behind it.
+/// Returns the directory that a symlink points to, or `None` if `link` is not a symlink or is
+/// dangling.
 fn linked(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
     let target = files.at(link, || {
         let is_link = fs::symlink_metadata(link)?.is_symlink();
@@ -93,7 +96,8 @@ fn all_digits(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// True for the names in pg_wal: of WAL, of PostgreSQL's directories and drafts, and of our probe.
+/// Returns true for the names that belong in pg_wal: WAL files, PostgreSQL's directories and
+/// temporary files, and the disk probe.
 fn is_wal_name(name: &str) -> bool {
     const OTHERS: [&str; 5] =
         ["archive_status", "summaries", "RECOVERYXLOG", "RECOVERYHISTORY", DISK_PROBE];

@@ -1,5 +1,5 @@
-//! Data of others in the place of this cluster's, below it, and behind its links: a removal, a move or a rewind would
-//! take them along (promise P4).
+//! Detects foreign data in the data directory or behind its symlinks, so that removal, move and
+//! pg_rewind do not destroy it (P4).
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -13,11 +13,13 @@ use crate::postgres::process::backends::{real_path, servers};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 impl Server {
-    /// The control file by its inode and the time it was made, as PostgreSQL changes it in place; empty where there is
-    /// none. Blocks.
+    /// Returns the identity of the control file, or an empty string if there is none. The identity
+    /// consists of the inode and the creation time, because PostgreSQL updates the file in place.
+    /// This call blocks.
     ///
     /// # Errors
-    /// It cannot be looked at: taken for none, another's data would count as our own leftovers.
+    /// Returns an error if the file cannot be checked. If it were treated as absent, foreign data
+    /// would be mistaken for this node's unfinished work.
     pub(crate) fn control_file(&self) -> Result<String, Problem> {
         let path = self.data_dir.join("global/pg_control");
         let seen = match self.files().at(&path, || fs::metadata(&path)) {
@@ -28,11 +30,12 @@ impl Server {
         Ok(format!("{} {}", seen.ino(), made.unwrap_or_default().as_nanos()))
     }
 
-    /// True where a whole cluster lies here that the mark of unfinished work is not about: a person has put it there
-    /// while no daemon ran. Blocks.
+    /// Returns true if the data directory contains a complete cluster that the unfinished-operation
+    /// marker does not refer to, because the operator put it there while no daemon was running.
+    /// This call blocks.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn holds_other_data(&self) -> Result<bool, Problem> {
         let Some(mark) = self.mark()? else { return Ok(false) };
         let control = self.control_file()?;
@@ -41,18 +44,20 @@ impl Server {
             return Ok(false);
         }
         let is_there = |name: &str| self.files().is_there(&self.data_dir.join(name));
-        // pg_basebackup gives its manifest the final name last, and may have outlived the daemon.
+        // pg_basebackup renames its manifest last, and may have outlived the daemon.
         let is_copy = is_there("backup_manifest.tmp")?
             || mark.starts_with("basebackup\n") && is_there("backup_manifest")?;
-        // An initdb that was interrupted has left none of them: a server has run here, or a backup was restored.
+        // An interrupted initdb leaves neither file, so a server has run here or a backup was
+        // restored.
         Ok(is_there("postmaster.opts")? || !is_copy && is_there("backup_label")?)
     }
 
-    /// Removes the mark of an initdb that was interrupted where other data lie here by now: they count as any others.
-    /// False: there is no such mark, or it is about what lies here. Blocks.
+    /// Removes the marker of an interrupted initdb if the directory now contains foreign data,
+    /// which is then treated like any existing data. Returns false if there is no such marker or it
+    /// refers to the current contents. This call blocks.
     ///
     /// # Errors
-    /// It cannot be determined, or the mark not be removed.
+    /// Returns an error if this cannot be determined or the marker cannot be removed.
     pub fn forget_initdb(&self) -> Result<bool, Problem> {
         let is_initdbs = self.bootstrap_marker()? == Some(BootstrapMarker::of_initdb());
         let is_void = is_initdbs && self.holds_other_data()?;
@@ -62,8 +67,8 @@ impl Server {
         Ok(is_void)
     }
 
-    /// Refuses work that takes along whatever lies in the data directory, while a cluster of its own or another disk
-    /// does. Blocks.
+    /// Fails if the data directory contains another cluster or a mounted file system. Call it
+    /// before an operation that affects all contents of the directory. This call blocks.
     pub(crate) fn refuse_others_inside(&self) -> Result<(), Problem> {
         match others_inside(self.files(), &self.data_dir)? {
             None => Ok(()),
@@ -75,19 +80,20 @@ impl Server {
         }
     }
 
-    /// Directories that may be those of clusters: beside `real`, that of this one, and those of all servers that run on
-    /// this host. Links are followed.
+    /// Returns the directories that may contain clusters: the siblings of this cluster's directory
+    /// `real`, and the data directories of all servers running on this host. Symlinks are resolved.
     ///
     /// # Errors
-    /// One beside that may be a cluster cannot be looked at.
+    /// Returns an error if a sibling that may be a cluster cannot be inspected.
     pub(crate) fn clusters_elsewhere(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let mut found = self.clusters_beside(real)?;
-        // Those of other accounts often cannot be seen, and share nothing with ours.
+        // Directories of other OS users are often inaccessible, and share nothing with this
+        // cluster.
         found.extend(servers()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)));
         Ok(found)
     }
 
-    /// Returns the siblings of `real` that may be data directories, with links resolved.
+    /// Returns the siblings of `real` that may be data directories, with symlinks resolved.
     pub(crate) fn clusters_beside(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let mut found = Vec::new();
         for dir in self.beside(real)? {
@@ -98,7 +104,8 @@ impl Server {
         Ok(found)
     }
 
-    /// The entries of the directory above; none where PostgreSQL's account may pass it, and not list it.
+    /// Returns the entries of the parent directory. The result is empty if the PostgreSQL OS user
+    /// can traverse that directory but not list it.
     fn beside(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let Some(parent) = real.parent() else { return Ok(Vec::new()) };
         match self.files().below(parent, || fs::read_dir(parent)) {
@@ -108,7 +115,8 @@ impl Server {
     }
 }
 
-/// A directory in this one that PostgreSQL has not made, and that is another disk or holds a cluster.
+/// Returns a subdirectory that PostgreSQL did not create and that is a mount point or contains a
+/// cluster.
 fn others_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, Problem> {
     for path in files.entries(data_dir)?.into_iter().filter(|path| !is_postgresqls(path)) {
         let look = || Ok((fs::symlink_metadata(&path)?, fs::metadata(data_dir)?.dev()));
@@ -129,7 +137,8 @@ fn others_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, P
     Ok(None)
 }
 
-/// Logs may have a disk of their own: a former leader would never be rewound.
+/// Returns true for PostgreSQL's own subdirectories. This includes `log`, because a former leader
+/// with logs on a separate disk could otherwise never be rewound.
 fn is_postgresqls(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     ["base", "global", "log"].contains(&&*name) || name.starts_with("pg_")

@@ -1,5 +1,5 @@
-//! Inspection of the data directory: empty, unfinished, complete or broken, and the processes that
-//! work there.
+//! Inspects the data directory to determine whether it is empty, unfinished, complete or broken,
+//! and which processes use it.
 use std::path::{Path, PathBuf};
 
 use crate::os::procfs::{beside, blocking};
@@ -12,52 +12,53 @@ use surus_pure::postgres::format::controldata::{self, Control};
 use surus_pure::postgres::format::postmaster_pid::{self, PostmasterPid};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Words of pg_controldata about a control file that PostgreSQL refuses to start with. It goes on to print what
-/// stands there, and ends well.
+/// pg_controldata's message for a control file that PostgreSQL refuses to start with.
+/// pg_controldata still prints the contents and exits successfully.
 const DAMAGED: &str = "CRC checksum does not match value stored in";
-/// The part of a control file that holds anything (PG_CONTROL_MAX_SAFE_SIZE in PostgreSQL's `pg_control.h`). Of one that
-/// is as long pg_controldata prints whatever is there, and ends well.
+/// Maximum size of the used part of a control file (PG_CONTROL_MAX_SAFE_SIZE in PostgreSQL's
+/// `pg_control.h`). For any file of at least this size, pg_controldata prints the contents and
+/// exits successfully.
 const CONTROL_BYTES_MAX: usize = 512;
-/// Mark of a complete copy on which no server has run yet.
+/// Marker for a complete base backup on which no server has run yet.
 pub const COPIED: &str = "copied";
-/// Mark of a copy on which a server has run, while its build is not over.
+/// Marker for a base backup on which a server has run, while replica creation is still in progress.
 pub const STARTED: &str = "started";
-/// Mark of a cluster whose removal has begun: parts of it are gone.
+/// Marker for a cluster whose removal has started, so that parts of it are missing.
 pub const CLEARING: &str = "clear";
 
-/// Findings of one inspection.
+/// The result of an inspection.
 #[derive(Clone, Debug, Default)]
 pub struct Inspected {
-    /// Verdict on the directory: empty, incomplete, broken or present.
+    /// State of the directory: empty, incomplete, broken or present.
     pub data: DataDirectory,
-    /// Content of the control file; `None` where the directory is empty or the file cannot be read.
+    /// Contents of the control file, or `None` if the directory is empty or the file is unreadable.
     pub control: Option<Control>,
-    /// Pid of the live postmaster; `None`: none runs.
+    /// PID of the running postmaster, if any.
     pub postmaster: Option<i32>,
-    /// Content of postmaster.pid, if the live postmaster wrote it.
+    /// Contents of postmaster.pid, if the running postmaster wrote it.
     pub pid_file: Option<PostmasterPid>,
-    /// True when Surus started the live postmaster, in this life of the daemon or an earlier one.
+    /// Whether this or an earlier run of the daemon started the running postmaster.
     pub started_by_us: bool,
-    /// True when a postmaster is alive and, by the files, out of recovery.
+    /// Whether a postmaster is running and its files show that it is not in recovery.
     pub running_as_primary: bool,
-    /// True when standby.signal exists.
+    /// Whether standby.signal exists.
     pub standby_signal: bool,
-    /// True when recovery.signal exists.
+    /// Whether recovery.signal exists.
     pub recovery_signal: bool,
-    /// Content of backup_label: a backup that has not been recovered yet; `None` where it is absent
-    /// or cannot be parsed.
+    /// Contents of backup_label, which indicates a backup that has not been recovered yet. `None`
+    /// if the file is missing or cannot be parsed.
     pub backup_label: Option<BackupLabel>,
-    /// Name of the work (`basebackup`, `rewind`, …) that was begun on the directory and not
-    /// finished; `None`: it is not marked. After an unfinished `rewind` the directory held a
-    /// member's data: do not remove it unasked.
+    /// Name of the unfinished operation on the directory (`basebackup`, `rewind`, …), or `None` if
+    /// there is no marker. After an unfinished `rewind` the directory contains a member's data and
+    /// must not be removed unless requested.
     pub unfinished: Option<String>,
-    /// Major version of the data, from PG_VERSION; `None` where that is missing or unreadable.
+    /// Major version from PG_VERSION, or `None` if that file is missing or unreadable.
     pub major: Option<u32>,
 }
 
 impl Inspected {
-    /// True unless the directory is unfinished; a copy on which a server has run is complete, also
-    /// when its build failed.
+    /// Returns true unless the directory is unfinished. A base backup on which a server has run is
+    /// complete, even if replica creation then failed.
     fn is_whole(&self) -> bool {
         match self.unfinished.as_deref() {
             None | Some(STARTED) => true,
@@ -67,18 +68,18 @@ impl Inspected {
     }
 }
 
-/// Live PostgreSQL processes of a data directory.
+/// The running PostgreSQL processes of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Presence {
-    /// Pid of the postmaster; `None`: none runs.
+    /// PID of the running postmaster, if any.
     pub postmaster: Option<i32>,
-    /// Pids of backends and auxiliary processes.
+    /// PIDs of backends and auxiliary processes.
     pub others: Vec<i32>,
 }
 
 impl Server {
-    /// Inspects the data directory without changing it. Fails only where it, or a process, cannot
-    /// be read.
+    /// Inspects the data directory without changing it. Fails only if the directory or a process
+    /// cannot be read.
     pub async fn inspect(&self) -> Result<Inspected, Problem> {
         let server = self.clone();
         let mut found = blocking(move || server.look()).await??;
@@ -93,7 +94,7 @@ impl Server {
         found.data = match (found.is_whole(), control) {
             (false, _) => DataDirectory::Incomplete,
             (true, Err(problem)) => {
-                // Programs of another version may take the control file for a damaged one.
+                // Binaries of another version may mistake the control file for a corrupt one.
                 let unfit = match found.major {
                     Some(major) => self.unfit_for(major).await,
                     None => None,
@@ -110,15 +111,15 @@ impl Server {
         Ok(found)
     }
 
-    /// `pg_controldata` of the data directory.
+    /// Returns the parsed output of `pg_controldata` for the data directory.
     pub async fn control(&self) -> Result<Control, Problem> {
         self.look_at_control().await?
     }
 
-    /// The control file, or what is wrong with it.
+    /// Returns the parsed control file or, as the inner error, the reason why it is invalid.
     ///
     /// # Errors
-    /// It could not be looked at, which says nothing of the data.
+    /// Returns an error if the check could not be run, which implies nothing about the data.
     pub(crate) async fn look_at_control(&self) -> Result<Result<Control, Problem>, Problem> {
         let run = self.tool("pg_controldata").arg("-D").arg(&self.data_dir);
         let output = run.timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await?;
@@ -131,7 +132,8 @@ impl Server {
             signal if signal < 0 => return Err(problem!("pg_controldata was killed{said}")),
             _ => {}
         }
-        // It fails alike for a file that is cut off and for one that could not be opened just then.
+        // pg_controldata fails in the same way for a truncated file and for a transient error
+        // opening it.
         let (server, path) = (self.clone(), self.data_dir.join("global/pg_control"));
         let content = blocking(move || server.files().read_bytes(&path)).await??;
         let failed = problem!("pg_controldata ended with exit code {}{said}", output.code);
@@ -139,10 +141,11 @@ impl Server {
         if is_whole { Err(failed) } else { Ok(Err(failed)) }
     }
 
-    /// Live PostgreSQL processes of this data directory. Blocks for about a millisecond.
+    /// Returns the running PostgreSQL processes of this data directory. Blocks for about a
+    /// millisecond.
     ///
     /// # Errors
-    /// It cannot be determined: a server may run.
+    /// Returns an error if they cannot be determined, in which case a server may be running.
     pub fn presence(&self) -> Result<Presence, Problem> {
         let known = match self.held.alive() {
             Some(hold) => Some(hold.pid),
@@ -158,10 +161,11 @@ impl Server {
         Ok(Presence { postmaster, others })
     }
 
-    /// Refuses to go on while a `postgres --single` works here: only a stop may end it. Blocks.
+    /// Fails while `postgres --single` is using the data directory, because only a stop operation
+    /// may terminate it. This call blocks.
     ///
     /// # Errors
-    /// One does, or that cannot be determined.
+    /// Returns an error if such a process exists or this cannot be determined.
     pub(crate) fn refuse_alone(&self) -> Result<(), Problem> {
         let inhabitants = self.place(None)?.inhabitants()?;
         match inhabitants.iter().find(|one| one.is_alone()) {
@@ -174,11 +178,11 @@ impl Server {
         }
     }
 
-    /// True when the path leads to a control file, and to the directory in which the postmaster
-    /// that is held works.
+    /// Returns true if the configured path contains a control file and is the working directory of
+    /// the tracked postmaster.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn data_is_in_place(&self) -> Result<bool, Problem> {
         if !self.files().is_there(&self.data_dir.join("global/pg_control"))? {
             return Ok(false);
@@ -191,7 +195,8 @@ impl Server {
         Ok(named.context(format_args!("could not look at {shown}"))? == works_in)
     }
 
-    /// The data directory by its path, and where the postmaster that is known works.
+    /// Returns a matcher for the configured data directory and the working directory of the known
+    /// postmaster.
     pub(crate) fn place(&self, known: Option<i32>) -> Result<Place, Problem> {
         let dir = match self.held.dir() {
             Some(dir) => Some(dir),
@@ -200,13 +205,13 @@ impl Server {
         Place::new(&self.data_dir, dir)
     }
 
-    /// Pid in the lock file, if that can be read: a hint, never an answer.
+    /// Returns the PID in the lock file, if it is readable. The PID is only a hint.
     fn named(&self) -> Option<i32> {
         self.pid_file().ok().flatten().map(|file| file.pid)
     }
 
-    /// Content of postmaster.pid, also of a server that has ended; `None` where it is absent.
-    /// Blocks.
+    /// Returns the contents of postmaster.pid, even if its server has exited, or `None` if the file
+    /// does not exist. This call blocks.
     pub fn pid_file(&self) -> Result<Option<PostmasterPid>, Problem> {
         match self.files().read(&self.data_dir.join("postmaster.pid"))? {
             None => Ok(None),
@@ -214,7 +219,8 @@ impl Server {
         }
     }
 
-    /// What shows without a program; the data are judged only where the directory is empty. Blocks.
+    /// Performs the part of the inspection that needs no external command. The data is classified
+    /// only if the directory is empty. This call blocks.
     fn look(&self) -> Result<Inspected, Problem> {
         let files = self.files();
         let empty = files.is_empty(&self.data_dir)?;
@@ -244,13 +250,14 @@ impl Server {
         })
     }
 
-    /// The name of the work that was begun on this directory and never finished. Blocks.
+    /// Returns the name of the unfinished operation on this directory, if any. This call blocks.
     pub fn unfinished(&self) -> Result<Option<String>, Problem> {
         let mark = self.mark()?;
         Ok(mark.map(|mark| mark.lines().next().unwrap_or_default().to_owned()))
     }
 
-    /// The text of the mark: that name, and below it the control file that lay here then. Blocks.
+    /// Returns the marker's text: the operation name, followed by a line that identifies the
+    /// control file at the time of marking. This call blocks.
     pub(crate) fn mark(&self) -> Result<Option<String>, Problem> {
         for path in self.marker_paths() {
             if let Some(text) = self.files().read(&path)? {
@@ -260,11 +267,13 @@ impl Server {
         Ok(None)
     }
 
-    /// Marks the directory as unfinished by `work`, until [`Server::mark_finished`]. Blocks.
+    /// Marks the directory as having the unfinished operation `work`, until
+    /// [`Server::mark_finished`] is called. This call blocks.
     pub fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
         let text = format!("{work}\n{}\n", self.control_file()?);
         self.write_mark(&text)?;
-        // Not before: where it fails, what a person has put here would count as this life's own work.
+        // Record this only after the write succeeded. Otherwise data that the operator put here
+        // would be treated as this daemon's own.
         self.held.note_mark();
         Ok(())
     }
@@ -274,7 +283,7 @@ impl Server {
         let mut last = String::new();
         for (place, path) in paths.iter().enumerate() {
             match files.write_note(path, text) {
-                // An older mark in a place that is read before this one would go on counting.
+                // An older marker at a path that is read first would take precedence.
                 Ok(()) => {
                     return paths[..place].iter().try_for_each(|path| files.remove_for_good(path));
                 }
@@ -284,8 +293,8 @@ impl Server {
         Err(problem!("could not note that the copy is unfinished: {last}"))
     }
 
-    /// Notes that a server has run on the copy that was made here: only its build may still remove
-    /// it. Blocks.
+    /// Records that a server has run on the base backup, after which only the replica creation in
+    /// progress may remove it. This call blocks.
     pub fn mark_started(&self) -> Result<(), Problem> {
         match self.unfinished()?.as_deref() {
             Some(COPIED) => self.mark_unfinished(STARTED),
@@ -293,8 +302,8 @@ impl Server {
         }
     }
 
-    /// Removes the mark of unfinished work for good, so that no power cut brings it back; call it
-    /// when the work is done and on disk. Blocks.
+    /// Removes the marker durably, so that it cannot reappear after a power failure. Call it when
+    /// the operation is complete and on disk. This call blocks.
     pub fn mark_finished(&self) -> Result<(), Problem> {
         self.marker_paths().iter().try_for_each(|path| self.files().remove_for_good(path))
     }
@@ -321,11 +330,11 @@ fn present(control: &Control, found: &Inspected) -> DataDirectory {
     }
 }
 
-/// True when the path exists, links followed, with the daemon's own rights: for paths outside of a
-/// cluster's files. Blocks.
+/// Returns true if the path exists, following symlinks. Uses the daemon's privileges, so it is only
+/// for paths outside a cluster's files. This call blocks.
 ///
 /// # Errors
-/// It cannot be determined.
+/// Returns an error if existence cannot be determined.
 pub fn is_there(path: &Path) -> Result<bool, Problem> {
     path.try_exists().context(format_args!("could not look at {}", path.display()))
 }

@@ -1,9 +1,10 @@
 //! Converts the files that Surus 0.1.0 left next to the data directory and in the state directory.
 //!
-//! A daemon of 0.1.0 that ran as root created its own files as root, with mode 0600. They are now
-//! accessed as PostgreSQL's OS user wherever that user can change the path (see [`super::files`]).
-//! That user can also put another file of root's at such a path, so the files are replaced instead
-//! of being given to the user, and only text of the expected form is copied.
+//! When running as root, Surus 0.1.0 created its files as root with mode 0600. These files are now
+//! accessed as the PostgreSQL OS user wherever that user can modify the path (see
+//! [`super::files`]). That user could also move a different root-owned file to such a path. The
+//! files are therefore replaced instead of changing their owner, and only text in the expected
+//! format is copied.
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
@@ -16,12 +17,12 @@ use crate::os::procfs::{beside, identity};
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Maximum size of a marker in bytes. The longest marker holds one path.
+/// Maximum size of a marker in bytes. The longest marker contains one path.
 const MARKER_BYTES_MAX: u64 = 8192;
 
 impl Server {
-    /// Replaces the files of 0.1.0 that PostgreSQL's OS user cannot read. Failures are logged, and
-    /// do not prevent the start. Blocks.
+    /// Replaces the files of 0.1.0 that the PostgreSQL OS user cannot read. Failures are logged and
+    /// do not prevent startup. This call blocks.
     pub(crate) fn convert_legacy_files(&self) {
         let [beside_data, in_state_dir] = self.marker_paths();
         let results = [
@@ -71,7 +72,8 @@ impl Server {
         renamed.context(format_args!("could not rename {}", path.display()))
     }
 
-    /// Returns true if the daemon is root, and the file exists but is denied to [`Server::files`].
+    /// Returns true if the daemon runs as root and the file exists, but [`Server::files`] is denied
+    /// access to it.
     fn is_unreadable(&self, path: &Path) -> bool {
         let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let opened = self.files().at(path, || Ok(open(path, flags, Mode::empty())?));
@@ -97,7 +99,7 @@ fn known_work(line: &str) -> &str {
     if is_known { line } else { "replica method" }
 }
 
-/// A file of root's that consists of one line.
+/// A root-owned file that consists of one line.
 struct RootFile {
     directory: File,
     line: String,
@@ -142,7 +144,8 @@ mod tests {
     use super::*;
     use crate::os::account::Account;
 
-    /// Returns a server below a directory of an unprivileged user, or `None` without root.
+    /// Returns a server in a directory owned by an unprivileged user, or `None` unless the test
+    /// runs as root.
     fn server() -> Option<(TempDir, Server)> {
         let account = Account::by_name("nobody").ok()?;
         if !rustix::process::geteuid().is_root() {

@@ -1,11 +1,12 @@
-//! Where the cluster lies on the disks of this host, noted when it is given a number, with each start, and when it is
-//! removed or moved.
+//! Records where the cluster is stored on this host. The record is updated when the copy ID is
+//! assigned, at each start, and when the cluster is removed or moved.
 //!
-//! An empty data directory alone says too little. Its disk may not be mounted: a new copy would fill another
-//! one, and be hidden by the mount. Or a person has emptied it: then WAL and tablespaces that lie elsewhere are
-//! left, and no tool copies into their directories.
+//! An empty data directory is ambiguous. Its disk may not be mounted, in which case a new base
+//! backup would fill another disk and later be hidden by the mount. Or the operator may have
+//! emptied it, in which case external WAL and tablespace directories still contain files, and the
+//! tools refuse to copy into them.
 //!
-//! Invariant: what is left there is moved aside, never removed.
+//! Invariant: such remaining files are moved aside, never removed.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -20,20 +21,21 @@ use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// File in the state directory: in each line one of these words, and a path.
+/// File in the state directory. Each line contains one of the following keys and a path.
 const NOTE: &str = "locations";
-/// The data directory that the others belong to.
+/// Key of the data directory that the other entries belong to.
 const DATA: &str = "data";
-/// The directory at which its disk is mounted.
+/// Key of the mount point of the data directory's file system.
 const MOUNT: &str = "mount";
-/// A directory elsewhere with its WAL.
+/// Key of an external WAL directory.
 const WAL: &str = "wal";
-/// A directory of the cluster in a tablespace.
+/// Key of the cluster's directory in a tablespace.
 const TABLESPACE: &str = "tablespace";
 
 impl Server {
-    /// Notes where the cluster lies. Where it was just removed or moved, nothing elsewhere is its own any more, and the
-    /// next copy belongs on the same disk. Blocks. A failure is logged.
+    /// Records the locations of the cluster. After a removal or a move, the cluster no longer owns
+    /// any external directory, but the next copy belongs on the same disk. A failure is only
+    /// logged. This call blocks.
     pub(crate) fn note_locations(&self) {
         let noted = self.locations().and_then(|text| {
             let (files, note) = (self.files(), self.locations_note());
@@ -59,7 +61,8 @@ impl Server {
         Ok(found.iter().map(|(what, path)| format!("{what} {}\n", path.display())).collect())
     }
 
-    /// Forgets the disk: the operator wants a copy where the data directory is now. Blocks.
+    /// Forgets the recorded mount point, because the operator has requested a new copy at the
+    /// current location of the data directory. This call blocks.
     pub(crate) fn forget_disk(&self) -> Result<(), Problem> {
         let (files, note) = (self.files(), self.locations_note());
         let Some(text) = files.read(&note)? else { return Ok(()) };
@@ -68,12 +71,14 @@ impl Server {
         files.write_note(&note, &left)
     }
 
-    /// The reason for which an empty data directory says nothing of the cluster: its disk is not mounted. `None`:
-    /// it is, or none was noted. Blocks.
+    /// Returns a message if the recorded file system is not mounted, in which case an empty data
+    /// directory does not mean that the cluster is gone. Returns `None` if it is mounted or none
+    /// was recorded. This call blocks.
     pub(crate) fn missing_disk(&self) -> Result<Option<String>, Problem> {
         let Some(mount) = self.noted(MOUNT)?.pop() else { return Ok(None) };
         if self.state_dir.starts_with(&mount) {
-            // The note was there as well: all of that disk has moved.
+            // The state file was stored on the same file system, so all of its contents have been
+            // moved.
             return Ok(None);
         }
         let (at, is_there) = (mount.display(), is_mounted(self.files(), &mount));
@@ -83,24 +88,26 @@ impl Server {
         Ok(Some(format!("nothing is mounted at {at}, where its disk was: mount that disk again")))
     }
 
-    /// Refuses to go on in an empty data directory whose disk is not mounted: what was begun goes on after a boot, and
-    /// would fill the disk below. Blocks.
+    /// Fails if the data directory is empty and its file system is not mounted. An operation that
+    /// resumes after a reboot would otherwise fill the underlying disk. This call blocks.
     ///
     /// # Errors
-    /// That disk is away, or this cannot be determined.
+    /// Returns an error if the file system is not mounted or this cannot be determined.
     pub fn refuse_missing_disk(&self) -> Result<(), Problem> {
         let is_empty = self.files().is_empty(&self.data_dir)?;
         let missing = if is_empty { self.missing_disk()? } else { None };
         missing.map_or(Ok(()), |problem| Err(problem.into()))
     }
 
-    /// The directory elsewhere that had the WAL of the cluster that was here last. Blocks.
+    /// Returns the external WAL directory of the most recent cluster in this data directory. This
+    /// call blocks.
     pub(crate) fn noted_waldir(&self) -> Result<Option<PathBuf>, Problem> {
         Ok(self.noted(WAL)?.pop())
     }
 
-    /// What a cluster whose data directory was emptied by hand has left elsewhere. Nothing while its disk is not
-    /// mounted, or where it was moved to a directory beside: then it needs that still. Blocks.
+    /// Returns the external files of a cluster whose data directory was emptied manually. The
+    /// result is empty if the file system is not mounted or the cluster was only moved, because the
+    /// cluster then still needs these files. This call blocks.
     pub(crate) fn left_behind(&self) -> Result<Vec<PathBuf>, Problem> {
         let files = self.files();
         if !files.is_empty(&self.data_dir)? || self.missing_disk()?.is_some() {
@@ -111,7 +118,8 @@ impl Server {
             left.extend(wal_in(files, &dir)?);
         }
         for dir in self.noted(TABLESPACE)? {
-            // PostgreSQL's account may have written anything there.
+            // Validate the path, because the PostgreSQL OS user could have written anything to the
+            // state file.
             if is_in_tablespace(&dir) && files.is_there(&dir)? {
                 left.push(dir);
             }
@@ -119,16 +127,17 @@ impl Server {
         Ok(if self.is_moved_beside(&left)? { Vec::new() } else { left })
     }
 
-    /// True when a directory beside, or that of a server that runs on this host, has links to what is left.
+    /// Returns true if a sibling directory, or the data directory of a server running on this host,
+    /// has symlinks to the remaining files.
     ///
     /// # Errors
-    /// One that may be the cluster cannot be looked at.
+    /// Returns an error if a directory that might be the cluster cannot be inspected.
     fn is_moved_beside(&self, left: &[PathBuf]) -> Result<bool, Problem> {
         if left.is_empty() {
             return Ok(false);
         }
         let real = real_path(&self.data_dir)?;
-        // Where the directory above cannot be listed, the cluster may lie there.
+        // Fail if the parent directory cannot be listed, because the cluster might be in it.
         real.parent().map(|parent| self.files().entries(parent)).transpose()?;
         for dir in self.clusters_elsewhere(&real)? {
             let found = outside(self.files(), &dir, None)?;
@@ -139,12 +148,12 @@ impl Server {
         Ok(false)
     }
 
-    /// True for a directory of PostgreSQL's account: it starts in no other. Those of other accounts, beside which a
-    /// data directory may lie, often cannot be read.
+    /// Returns true for a directory owned by the PostgreSQL OS user, because PostgreSQL starts in
+    /// no other. Sibling directories of other users are often unreadable.
     pub(crate) fn may_be_cluster(&self, path: &Path) -> Result<bool, Problem> {
         let own = self.run_as.as_ref().map_or_else(|| geteuid().as_raw(), |account| account.uid);
         match self.files().at(path, || fs::metadata(path)) {
-            // A link may lead to where that account cannot go.
+            // A symlink may point to a path that this user cannot access.
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) =>
             {
@@ -157,8 +166,9 @@ impl Server {
         }
     }
 
-    /// Moves that aside, so that a new copy finds its directories free. Blocks. A failure is logged: the WAL may go
-    /// elsewhere, and pg_basebackup itself names a tablespace that is not empty.
+    /// Moves the remaining external files aside, so that a new base backup finds its directories
+    /// empty. A failure is only logged, because the WAL can be stored elsewhere and pg_basebackup
+    /// itself reports a non-empty tablespace. This call blocks.
     pub(crate) fn set_left_behind_aside(&self) {
         let mut by_dir = BTreeMap::<PathBuf, Vec<PathBuf>>::new();
         let left = self.left_behind().unwrap_or_else(|problem| {
@@ -177,7 +187,8 @@ impl Server {
         }
     }
 
-    /// The noted paths with this word; none where the note is about another data directory.
+    /// Returns the recorded paths for a key. The result is empty if the record is for a different
+    /// data directory.
     fn noted(&self, word: &str) -> Result<Vec<PathBuf>, Problem> {
         let text = self.files().read(&self.locations_note())?.unwrap_or_default();
         let of = |word: &str| -> Vec<PathBuf> {
@@ -197,7 +208,7 @@ fn device(files: Files<'_>, dir: &Path) -> io::Result<u64> {
     files.at(dir, || Ok(fs::metadata(dir)?.dev()))
 }
 
-/// The directory at which the file system of this one is mounted.
+/// Returns the mount point of the file system that contains `dir`.
 fn mount_of(files: Files<'_>, dir: &Path) -> io::Result<PathBuf> {
     let (own, mut mount) = (device(files, dir)?, dir);
     for above in dir.ancestors().skip(1) {

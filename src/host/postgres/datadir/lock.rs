@@ -1,7 +1,9 @@
-//! The lock on a data directory: of two daemons that share one, each would stop the other's PostgreSQL.
+//! Locks the data directory. If two daemons shared a directory, each would stop the other's
+//! PostgreSQL.
 //!
-//! A data directory is renamed and made anew, so the lock is a file beside it. Where none can ever be made there, the
-//! directory cannot be renamed either, and is locked itself. The kernel frees both when the daemon ends.
+//! The lock is a file next to the data directory, because the directory itself can be renamed and
+//! recreated. If no file can ever be created there, the directory cannot be renamed either, and is
+//! locked directly. The kernel releases either lock when the daemon exits.
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt;
@@ -15,15 +17,17 @@ use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::{Problem, problem};
 
-/// Limit for taking the lock: a disk that hangs does not keep the node from voting.
+/// Timeout for acquiring the lock, so that a hung disk does not keep the node from voting.
 const LOCK_MAX: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// Locks the data directory for as long as a copy of this value exists. Where that is impossible, as on a file system
-    /// without locks, the daemon goes on without.
+    /// Locks the data directory for as long as a clone of this value exists. If locking is
+    /// impossible, for example on a file system without lock support, the daemon continues without
+    /// the lock.
     ///
     /// # Errors
-    /// Another daemon has locked it, or the lock cannot be opened now.
+    /// Returns an error if another daemon holds the lock or the lock file cannot currently be
+    /// opened.
     pub async fn lock_data_dir(&self) -> Result<(), Problem> {
         let server = self.clone();
         let locking = blocking(move || server.lock_now());
@@ -72,8 +76,9 @@ impl Server {
     }
 }
 
-/// True where every other daemon meets the same, and locks the directory, too. After other errors, such as a lack of
-/// descriptors or of room, the next one could open the file, and two daemons would hold different locks.
+/// Returns true if every other daemon gets the same error and therefore also locks the directory.
+/// After a transient error, such as running out of file descriptors or disk space, the next daemon
+/// could open the file, and the two daemons would hold different locks.
 fn is_lasting(error: &io::Error) -> bool {
     use ErrorKind::{IsADirectory, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | IsADirectory)
@@ -88,7 +93,7 @@ fn open(path: &Path) -> io::Result<File> {
 mod tests {
     use super::*;
 
-    /// The second one would stop the server that the first one leads with.
+    /// The second daemon would stop the primary that the first daemon runs.
     #[tokio::test]
     async fn a_data_directory_has_one_daemon() {
         for has_room_beside in [true, false] {
@@ -109,7 +114,7 @@ mod tests {
                 );
             }
             drop(first);
-            // A program that another test is starting has our files open for a moment.
+            // A process that another test is spawning briefly inherits our file descriptors.
             let mut locked = second.lock_data_dir().await;
             for _ in 0..1000 {
                 if locked.is_err() {
@@ -121,7 +126,7 @@ mod tests {
         }
     }
 
-    /// Each would find its own lock free.
+    /// Otherwise each daemon would find its own lock free.
     #[tokio::test]
     async fn a_data_directory_has_one_lock_under_all_its_names() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -133,7 +138,7 @@ mod tests {
         assert!(second.lock_data_dir().await.is_err());
     }
 
-    /// A link that leads to itself stands for every failure that may be over for the next daemon.
+    /// A symlink loop represents any failure that may not recur for the next daemon.
     #[tokio::test]
     async fn a_lock_that_cannot_be_opened_now_has_no_substitute() {
         let dir = tempfile::tempdir().expect("a directory");

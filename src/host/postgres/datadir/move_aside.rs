@@ -1,8 +1,8 @@
-//! Moving a cluster aside, with its WAL directory and tablespaces.
+//! Moves a cluster aside, together with its WAL directory and tablespaces.
 //!
-//! The move is noted before it begins, with the places that it goes to. So a move that was
-//! interrupted is neither started as a cluster nor begun again elsewhere: the next attempt finishes
-//! it. Nothing that was moved aside earlier is overwritten.
+//! The move and its destination are recorded before it starts. A partly moved cluster is therefore
+//! never started or moved to a different destination, and the next attempt completes the move.
+//! Directories that were moved aside earlier are never overwritten.
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -14,21 +14,22 @@ use crate::os::procfs::beside;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Mark of a move that was begun, followed by its [`Move`].
+/// Marker file prefix for a move in progress, followed by the [`Move`].
 const MOVING: &str = "move-aside ";
-/// Name of the directory inside that receives moved entries when none can be created beside; a
-/// dot-name, so that it does not count as content.
+/// Subdirectory that receives the moved entries if no sibling directory can be created. The name
+/// starts with a dot so that the parent directory is still treated as empty.
 const INSIDE: &str = ".surus-aside";
-/// Beginning of the names in there. pg_basebackup and pg_rewind leave out what is named so: no
-/// replica gets a copy of it.
+/// Name prefix of the entries in that subdirectory. pg_basebackup and pg_rewind skip such names, so
+/// the entries are never copied to a replica.
 const LEFT_OUT: &str = "pgsql_tmp.data";
 
-/// A move that was begun.
+/// A move in progress.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Move {
-    /// End of the new names: `failed`, `failed.2`. No place had such a name before the move.
+    /// Suffix of the new names, such as `failed` or `failed.2`. No destination with this suffix
+    /// existed before the move.
     tail: String,
-    /// The data directory, links followed.
+    /// The data directory with symlinks resolved.
     real: PathBuf,
 }
 
@@ -45,8 +46,9 @@ impl Move {
 }
 
 impl Server {
-    /// Moves the cluster to `<data_dir>.<suffix>` (or a numbered one), with its WAL directory and
-    /// tablespaces; answers where it is now. The data directory is then there and empty.
+    /// Moves the cluster, including its WAL directory and tablespaces, to `<data_dir>.<suffix>` or
+    /// a numbered variant, and returns the new location. Afterwards the data directory exists and
+    /// is empty.
     pub async fn move_aside(&self, suffix: &str) -> Result<PathBuf, Problem> {
         self.keep_own().await;
         let catalog = self.catalog_version().await;
@@ -54,8 +56,8 @@ impl Server {
         self.held.changing(move || server.set_aside(&suffix, catalog.as_deref())).await?
     }
 
-    /// Number of directories that were moved aside under this suffix and still exist; 0 also where
-    /// that cannot be read.
+    /// Returns the number of existing directories that were moved aside with this suffix, or 0 if
+    /// they cannot be listed.
     pub fn kept_aside(&self, suffix: &str) -> usize {
         let is_of = |end: &str| {
             let number = end.strip_prefix('.').and_then(|end| end.strip_prefix(suffix));
@@ -64,8 +66,8 @@ impl Server {
         self.moved_aside(is_of).len()
     }
 
-    /// Refuses work that removes what lies inside the cluster's directories and is not the
-    /// cluster's, while something is set aside there. Blocks.
+    /// Fails if moved-aside data is stored inside one of the cluster's directories. Call it before
+    /// an operation that removes unknown files from them. This call blocks.
     pub(crate) fn keeps_nothing_inside(&self) -> Result<(), Problem> {
         let files = self.files();
         let spaces = files.entries(&self.data_dir.join("pg_tblspc"))?;
@@ -82,10 +84,11 @@ impl Server {
         Ok(())
     }
 
-    /// Moves entries of a directory elsewhere to `<directory>.left`, or to a numbered one; answers to which. Blocks.
+    /// Moves entries of an external directory to `<directory>.left` or a numbered variant, and
+    /// returns the destination. This call blocks.
     ///
     /// # Errors
-    /// Nothing can be moved beside that directory.
+    /// Returns an error if the entries cannot be moved to a sibling directory.
     pub(crate) fn set_entries_aside(
         &self,
         dir: &Path,
@@ -101,10 +104,11 @@ impl Server {
         Ok(beside)
     }
 
-    /// The move that was begun here and never finished. Blocks.
+    /// Returns the interrupted move, if there is one. This call blocks.
     ///
     /// # Errors
-    /// The mark cannot be read, or another version wrote it: half of a cluster may lie here.
+    /// Returns an error if the marker file is unreadable or was written by another version. The
+    /// directory may then contain a partial cluster.
     pub(crate) fn begun_move(&self) -> Result<Option<Move>, Problem> {
         let mark = self.unfinished()?.filter(|mark| mark.starts_with(MOVING));
         let Some(mark) = mark else { return Ok(None) };
@@ -116,7 +120,8 @@ impl Server {
         })
     }
 
-    /// Returns true if a move was interrupted, so that part of the cluster is still here. Blocks.
+    /// Returns true if a move was interrupted, so that part of the cluster is still here. This call
+    /// blocks.
     pub(crate) fn is_partly_moved(&self) -> Result<bool, Problem> {
         Ok(self.begun_move()?.is_some())
     }
@@ -143,7 +148,8 @@ impl Server {
         Ok(begun)
     }
 
-    /// Moves what is still in its old place; answers where the cluster is now.
+    /// Moves everything that is still in its old location, and returns the new location of the
+    /// cluster.
     pub(crate) fn finish_move(
         &self,
         begun: &Move,
@@ -160,8 +166,8 @@ impl Server {
     }
 }
 
-/// Moves the whole directory by one rename, or its entries where it is a mount point or nothing can
-/// be made beside it.
+/// Moves the data directory with a single rename. Moves its entries individually instead if it is a
+/// mount point or no sibling directory can be created.
 fn move_data(files: Files<'_>, Move { tail, real }: &Move) -> Result<PathBuf, Problem> {
     let [beside, _] = places(real, tail);
     let is_first = files.is_there(real)? && begun_at(files, real, tail)?.is_none();
@@ -190,17 +196,17 @@ fn move_outside(files: Files<'_>, outside: &Outside, tail: &str) -> Result<(), P
     point(files, &outside.link, &target)
 }
 
-/// Path whose suffixed names are the places inside `dir`.
+/// Returns the path to which a suffix is appended to form a destination inside `dir`.
 pub(crate) fn inside(dir: &Path) -> PathBuf {
     dir.join(INSIDE).join(LEFT_OUT)
 }
 
-/// Directories that entries of `dir` may be moved into: beside it, and inside.
+/// Returns the two possible destinations for the entries of `dir`: next to it and inside it.
 fn places(dir: &Path, tail: &str) -> [PathBuf; 2] {
     [beside(dir, &format!(".{tail}")), beside(&inside(dir), &format!(".{tail}"))]
 }
 
-/// The one of them that has entries already.
+/// Returns the destination that already contains entries, if any.
 fn begun_at(files: Files<'_>, dir: &Path, tail: &str) -> Result<Option<PathBuf>, Problem> {
     for place in places(dir, tail) {
         if !files.entries(&place)?.is_empty() {
@@ -210,7 +216,8 @@ fn begun_at(files: Files<'_>, dir: &Path, tail: &str) -> Result<Option<PathBuf>,
     Ok(None)
 }
 
-/// Makes a directory that entries of `dir` can be renamed into: beside it, else inside.
+/// Creates a directory into which the entries of `dir` can be renamed, next to `dir` if possible
+/// and otherwise inside it.
 fn room_for(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem> {
     if let Some(begun) = begun_at(files, dir, tail)? {
         return Ok(begun);
@@ -225,7 +232,8 @@ fn room_for(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem
     Ok(inside)
 }
 
-/// Makes `beside` for entries of `dir`; false where they cannot be renamed into it.
+/// Creates the sibling directory `beside`. Returns false if the entries of `dir` cannot be renamed
+/// into it.
 fn makes_beside(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
     let is_made = make_like(files, dir, beside).is_ok() && same_device(dir, beside);
     if !is_made {
@@ -243,7 +251,8 @@ fn ends_with(dir: &Path, tail: &str) -> bool {
     dir.to_string_lossy().ends_with(&format!(".{tail}"))
 }
 
-/// `suffix`, numbered where one of the places has or is something of that name.
+/// Returns `suffix`, with a number appended if one of `dirs` or one of their existing destinations
+/// already has that suffix.
 fn free_tail(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<String, Problem> {
     let is_free = |path: &PathBuf| match files.at(path, || fs::symlink_metadata(path)) {
         Ok(_) => Ok(false),
@@ -277,8 +286,8 @@ fn move_entries(files: Files<'_>, paths: &[PathBuf], target: &Path) -> Result<()
     Ok(())
 }
 
-/// Points a link at another target by one rename: the link is never absent. The draft has the same
-/// name every time, so that one of an interrupted attempt is not left behind.
+/// Retargets a symlink with a single rename, so that the link always exists. The temporary link has
+/// a fixed name, so that an interrupted attempt leaves no stale file behind.
 fn point(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
     let draft = beside(link, ".surus");
     let pointed = files.at(link, || {
@@ -296,7 +305,7 @@ fn point(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
     pointed.context(format_args!("could not point {} elsewhere", link.display()))
 }
 
-/// A directory with the owner and mode of `model`; it may be there already.
+/// Creates a directory, unless it exists, and gives it the owner and mode of `model`.
 fn make_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()> {
     let meta = files.at(model, || fs::metadata(model))?;
     files.at(new, || {
@@ -307,7 +316,8 @@ fn make_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()> {
         if fs::metadata(new)?.uid() != meta.uid() {
             std::os::unix::fs::chown(new, Some(meta.uid()), None)?;
         }
-        // Its owner may not belong to the group of a directory that root prepared.
+        // Ignore a failure, because the owner may not be a member of the group of a directory that
+        // root created.
         let _ = std::os::unix::fs::chown(new, None, Some(meta.gid()));
         fs::set_permissions(new, Permissions::from_mode(meta.mode() & 0o7777))
     })

@@ -1,5 +1,6 @@
-//! Modes of files for which PostgreSQL refuses to start. A volume that is mounted anew may open the data
-//! directory, and the key in it, to a group: with `fsGroup` Kubernetes does so at each start of a pod.
+//! Fixes file permissions that prevent PostgreSQL from starting. Remounting a volume can give a
+//! group access to the data directory and the private key in it. With `fsGroup`, Kubernetes does
+//! this at every pod start.
 use std::fs::{self, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
@@ -8,14 +9,16 @@ use super::tls_files::inside;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::recovery::setting_in;
 
-/// What PostgreSQL refuses for its data directory: that the group may write, or others do anything.
+/// Permission bits that PostgreSQL rejects on the data directory: group write access and any access
+/// for others.
 const DIRECTORY_REFUSED: u32 = 0o027;
-/// The same for the key of its certificate: any access but its own.
+/// Permission bits that PostgreSQL rejects on the private key: any access except the owner's.
 const KEY_REFUSED: u32 = 0o077;
 
 impl Server {
-    /// Takes away the access for which PostgreSQL would refuse to start, and no other; `conf` is the text of
-    /// its configuration. What cannot be changed is left to PostgreSQL, which names it. Blocks.
+    /// Removes only the permissions that would prevent PostgreSQL from starting. `conf` is the text
+    /// of its configuration. If a mode cannot be changed, PostgreSQL itself reports the problem.
+    /// This call blocks.
     pub(crate) fn close_to_others(&self, conf: &str) {
         let (files, dir) = (self.files(), &self.data_dir);
         let Ok(meta) = files.at(dir, || fs::metadata(dir)) else { return };
@@ -23,7 +26,8 @@ impl Server {
         let named = setting_in(conf, "ssl_key_file").unwrap_or_else(|| "server.key".into());
         let Some(inside) = inside(dir, &named) else { return };
         let key = dir.join(inside);
-        // A key of root's may be the group's to read, and a link's target is not the cluster's.
+        // A root-owned key may be group-readable, and the target of a symlink does not belong to
+        // the cluster.
         let own = files.at(&key, || fs::symlink_metadata(&key)).ok();
         if let Some(own) = own.filter(|own| own.is_file() && own.uid() == meta.uid()) {
             self.close(&key, &own, KEY_REFUSED);

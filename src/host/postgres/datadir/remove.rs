@@ -1,7 +1,7 @@
-//! Emptying the data directory by removing what is the cluster's, and making a new one.
+//! Empties the data directory by removing the cluster's files, and creates new data directories.
 //!
-//! A symlinked data directory and a mount point stay what they are. Nothing that PostgreSQL did
-//! not make is removed.
+//! A symlinked data directory remains a symlink, and a mount point remains mounted. Files that
+//! PostgreSQL did not create are never removed.
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -16,15 +16,17 @@ use crate::os::fs::Files;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Directory of a copy inside a data directory that is empty, but not for the tools; a dot-name, so
-/// that it does not count as content.
+/// Staging subdirectory for a base backup into a data directory that Surus treats as empty but the
+/// tools do not. The name starts with a dot so that the data directory is still treated as empty.
 pub(crate) const STAGING: &str = ".surus-copy";
 
 impl Server {
-    /// Removes the cluster: tablespaces and WAL outside, then the data directory's content.
+    /// Removes the cluster: first its external tablespaces and WAL, then the contents of the data
+    /// directory.
     ///
-    /// Refuses while a PostgreSQL process works there, and a directory that is neither a cluster
-    /// nor an unfinished copy. An interrupted move aside is finished instead.
+    /// Fails while a PostgreSQL process uses the directory, or if the directory contains neither a
+    /// cluster nor an unfinished copy. If a move aside was interrupted, completes that move
+    /// instead.
     pub async fn clear_data_directory(&self) -> Result<(), Problem> {
         self.keep_own().await;
         let catalog = self.catalog_version().await;
@@ -56,7 +58,8 @@ impl Server {
                 self.data_dir.display()
             ));
         }
-        // First: the mark says that parts are gone, and lets the rest go also where no member leads.
+        // Resolve the symlinks before marking. The marker declares that parts are missing, which
+        // allows the rest to be removed even without a leader.
         let elsewhere = outside(files, &self.data_dir, catalog)?;
         self.mark_unfinished(CLEARING)?;
         for outside in elsewhere {
@@ -70,8 +73,8 @@ impl Server {
         self.mark_finished()
     }
 
-    /// Removes a copy that was interrupted while it had a directory of its own, which does not count
-    /// as content, with its WAL and tablespaces outside.
+    /// Removes an interrupted base backup from the staging directory, together with its external
+    /// WAL and tablespaces.
     pub(crate) fn clear_staging(&self) -> Result<(), Problem> {
         let (files, staging) = (self.files(), self.data_dir.join(STAGING));
         if !files.is_there(&staging)? {
@@ -85,7 +88,8 @@ impl Server {
         remove(files, &staging)
     }
 
-    /// Refuses to remove or move what a process of PostgreSQL uses, or another cluster with it.
+    /// Fails if a PostgreSQL process uses the data directory or another cluster shares its files.
+    /// Call it before removing or moving them.
     pub(crate) fn refuse_inhabited(&self) -> Result<(), Problem> {
         let presence = self.presence()?;
         match presence.postmaster.or_else(|| presence.others.first().copied()) {
@@ -111,8 +115,9 @@ pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
     }
 }
 
-/// Creates the data directory where it is absent; owned by its account and closed to others. The
-/// group may read it where `initdb --allow-group-access` let it. Blocks.
+/// Creates the data directory if it is missing, owned by the PostgreSQL OS user and inaccessible to
+/// other users. Group read access from `initdb --allow-group-access` is preserved. This call
+/// blocks.
 pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem> {
     let wrong = |error: io::Error| format!("could not make {}: {error}", dir.display());
     let files = Files::of(owner);
@@ -134,8 +139,8 @@ pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem>
     Ok(())
 }
 
-/// Gives an empty directory that root prepared, or a mount point, to the account. Where an account
-/// other than root could have placed a symbolic link on the way, none is followed (rule SEC-4).
+/// Makes `account` the owner of an empty directory or mount point that root prepared. No symlinks
+/// are followed if a user other than root could have placed one in the path (rule SEC-4).
 fn give_away(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), Problem> {
     let shown = dir.display();
     if !files.is_empty(dir)? {
@@ -201,8 +206,8 @@ mod tests {
         }
     }
 
-    /// The thread of a copy that was called off works on for a moment: it would remove what the next one
-    /// has brought.
+    /// The thread of a canceled base backup keeps running briefly, and would remove the files of
+    /// the next one.
     #[tokio::test]
     async fn whatever_changes_the_data_directory_waits_for_its_turn() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -229,7 +234,7 @@ mod tests {
         tokio::join!(earlier(), fills).0.expect("it ends");
     }
 
-    /// A removal takes two turns, and other work may have one between them.
+    /// A removal takes the lock twice, and other work may run in between.
     #[tokio::test]
     async fn nothing_is_removed_in_the_turn_of_other_work() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -260,7 +265,7 @@ mod tests {
         assert!(!file.exists());
     }
 
-    /// The rest of it was to be kept. Promise P4.
+    /// The rest of the cluster was meant to be preserved. Promise P4.
     #[tokio::test]
     async fn a_removal_finishes_a_move_that_was_begun() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -273,7 +278,8 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(None));
     }
 
-    /// The rest would be removed without a look whether another member leads. Promise P4.
+    /// Otherwise the rest would be removed without checking that another member is the leader.
+    /// Promise P4.
     #[tokio::test]
     async fn a_removal_that_cannot_see_all_has_not_begun() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,7 @@
 //! Detects WAL and tablespaces that the data directory shares with another cluster, so that no
 //! repair deletes, moves or overwrites them (promise P4).
 //!
-//! A file-level copy of a data directory has the symbolic links of the original. Nothing reliably
+//! A file-level copy of a data directory has the same symlinks as the original. Nothing reliably
 //! identifies the owner of their targets, so the operator has to remove one of the links.
 use std::path::Path;
 
@@ -26,8 +26,8 @@ impl Server {
         self.refuse_shared(&outside(self.files(), &self.data_dir, None)?)
     }
 
-    /// Fails if another cluster uses the target of one of `links`, or has a link into the data
-    /// directory. Blocks.
+    /// Fails if another cluster uses the target of one of `links`, or has a symlink into the data
+    /// directory. This call blocks.
     pub(crate) fn refuse_shared(&self, links: &[Outside]) -> Result<(), Problem> {
         let real = real_path(&self.data_dir)?;
         let candidates = match links.is_empty() {
@@ -74,8 +74,8 @@ impl Server {
         Ok(())
     }
 
-    /// Returns true for an incomplete copy that Surus moved aside. A link whose target was empty at
-    /// the time of the move still names the location that the next copy uses.
+    /// Returns true for an incomplete copy that Surus moved aside. A symlink whose target was empty
+    /// at the time of the move still points to the location that the next copy uses.
     fn is_discarded_fragment(&self, dir: &Path, real: &Path) -> Result<bool, Problem> {
         let name = dir.to_string_lossy();
         let has_our_suffix = name.strip_prefix(&*real.to_string_lossy()).is_some_and(is_suffix);
@@ -83,12 +83,13 @@ impl Server {
     }
 }
 
-/// A bind mount gives one directory two canonical paths.
+/// Returns true if both paths refer to the same directory. A bind mount gives one directory two
+/// canonical paths.
 fn is_same_directory(one: &Path, other: &Path) -> bool {
     one == other || matches!((DirId::of(one), DirId::of(other)), (Ok(a), Ok(b)) if a == b)
 }
 
-/// Returns true if both links lead to the same WAL or tablespace. Clusters of different major
+/// Returns true if both symlinks point to the same WAL or tablespace. Clusters of different major
 /// versions use different subdirectories of a tablespace location.
 fn is_shared(own: &Outside, other: &Outside) -> bool {
     let is_same = || own.ours.iter().any(|path| other.ours.contains(path));

@@ -1,4 +1,4 @@
-//! Size of a data directory on disk.
+//! Computes the size of a data directory on disk.
 use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -6,16 +6,17 @@ use std::path::{Path, PathBuf};
 use crate::os::fs::{Files, is_not_data};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Bytes in all files below `dir`; links to directories are followed where PostgreSQL has them:
-/// pg_wal and the tablespaces. Unreadable entries count as 0: there are at least so many. Blocks.
+/// Returns the total size in bytes of all files under `dir`. Symlinks are followed only for pg_wal
+/// and tablespaces. Unreadable entries are skipped, so the result is a lower bound. This call
+/// blocks.
 pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
     files.below(dir, || Ok(weigh(dir).bytes)).unwrap_or(0)
 }
 
-/// As [`bytes_in`], for a decision that needs all of them. Blocks.
+/// Like [`bytes_in`], for decisions that need the exact size. This call blocks.
 ///
 /// # Errors
-/// An entry cannot be read, or one of those links leads nowhere.
+/// Returns an error if an entry cannot be read or a followed symlink is dangling.
 pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
     let size = files.below(dir, || Ok(weigh(dir)));
     let Size { bytes, unread, .. } = size.context(format_args!("cannot read {}", dir.display()))?;
@@ -23,13 +24,13 @@ pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
         .map_or(Ok(bytes), |(path, error)| Err(problem!("cannot read {}: {error}", path.display())))
 }
 
-/// What a walk has found so far.
+/// State of a directory walk.
 #[derive(Default)]
 struct Size {
     bytes: u64,
-    /// The first entry that is not counted, and why.
+    /// The first entry that could not be measured, with its error.
     unread: Option<(PathBuf, io::Error)>,
-    /// Directories that are still to be read.
+    /// Directories that have not been read yet.
     left: Vec<PathBuf>,
 }
 
@@ -39,7 +40,7 @@ fn weigh(dir: &Path) -> Size {
         let read = fs::read_dir(&dir).and_then(|mut all| {
             all.try_for_each(|entry| entry.map(|entry| size.add(&dir, &entry)))
         });
-        // The file system's own directories are root's.
+        // Ignore errors for the file system's special directories, which are owned by root.
         if let Some(error) = read.err().filter(|_| !is_not_data(&dir)) {
             size.unread.get_or_insert((dir, error));
         }
@@ -96,7 +97,8 @@ mod tests {
         assert!(exact_bytes_in(Files::of(None), &data).is_err(), "a tablespace is missing");
     }
 
-    /// `cp -a` by root gives a directory to its owner when all below it is copied.
+    /// When root runs `cp -a`, a directory gets its owner only after all of its contents have been
+    /// copied.
     #[test]
     fn what_cannot_be_read_has_no_exact_size() {
         let account = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());

@@ -1,4 +1,4 @@
-//! Filling the data directory, which is marked as unfinished until the result is in place.
+//! Populates the data directory, which stays marked as unfinished until the result is in place.
 use std::path::{Path, PathBuf};
 
 use rustix::fs::syncfs;
@@ -11,23 +11,24 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// A directory that is being filled: the data directory, or one inside it when the data directory
-/// holds only entries that do not count but that tools refuse.
+/// A directory that is being populated. This is the data directory itself, or a staging directory
+/// inside it if it contains entries that Surus ignores but the tools reject.
 pub struct Filling {
-    /// Directory for the tool to fill.
+    /// Directory that the tool writes to.
     pub path: PathBuf,
     staged: bool,
 }
 
 impl Server {
-    /// Marks the data directory as unfinished; returns a directory that is empty for every tool.
+    /// Marks the data directory as unfinished, and returns a directory that every tool accepts as
+    /// empty.
     pub async fn begin_fill(&self, work: &str) -> Result<Filling, Problem> {
         let (server, work) = (self.clone(), work.to_owned());
         self.held.changing(move || server.begin_fill_blocking(&work)).await?
     }
 
-    /// Marks the data directory as unfinished and leaves it as it is, also where it is absent: the
-    /// script that gets its name creates it.
+    /// Marks the data directory as unfinished without changing it. A missing directory is not
+    /// created, because the script that receives its path creates it.
     pub async fn begin_restore(&self, work: &str) -> Result<Filling, Problem> {
         let (server, work) = (self.clone(), work.to_owned());
         self.held
@@ -60,7 +61,7 @@ impl Server {
         let files = self.files();
         self.mark_unfinished(work)?;
         self.clear_staging()?;
-        // pg_basebackup that fails empties the data directory, and leaves these filled.
+        // A failed pg_basebackup empties the data directory, but not the tablespace directories.
         self.clear_tablespaces()?;
         self.set_left_behind_aside();
         make_data_dir(&self.data_dir, self.run_as.as_ref())?;
@@ -74,16 +75,18 @@ impl Server {
         Ok(Filling { path, staged: true })
     }
 
-    /// Ends a copy: it is complete, and marked until a server has run on it.
+    /// Finishes a base backup. The data is complete, but stays marked until a server has run on it.
     pub async fn end_copy(&self, filling: Filling) -> Result<(), Problem> {
         self.fill_ended(filling, COPIED.to_owned()).await
     }
 
-    /// Ends a fill by a program of the operator's, which may have flushed nothing: a power cut would leave empty files
-    /// under a mark that says that they are whole.
+    /// Finishes a restore by the operator's command. The data is synced first, because the command
+    /// may not have done so, and a power failure would leave empty files under a marker that
+    /// declares them complete.
     ///
     /// # Errors
-    /// Also, it has copied links to another cluster's WAL or tablespaces, which a server here would write to.
+    /// Also returns an error if the command copied symlinks to another cluster's WAL or
+    /// tablespaces, which this server would then write to.
     pub async fn restore_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
         let server = self.clone();
         let check = move || server.refuse_shared(&outside(server.files(), &server.data_dir, None)?);
@@ -93,8 +96,9 @@ impl Server {
         self.fill_ended(filling, mark).await
     }
 
-    /// Marks what was restored as the result of this work: a daemon that begins while it is flushed, which may take
-    /// minutes, would keep it as a person's, and have no room for the next copy.
+    /// Marks the restored data as the result of this operation. Otherwise a daemon that starts
+    /// during the sync, which can take minutes, would preserve the data as a manual restore and
+    /// have no space for the next base backup.
     async fn own_restored(&self) -> Result<(), Problem> {
         let server = self.clone();
         let mark = move || match server.unfinished()? {
@@ -104,8 +108,8 @@ impl Server {
         self.held.changing(mark).await?
     }
 
-    /// Makes the data directory where a method that failed has left none: pgBackRest restores only into one that is
-    /// there, and finds it with the next attempt. A failure is logged.
+    /// Creates the data directory if a failed method did not leave one. pgBackRest restores only
+    /// into an existing directory, so the next attempt can then succeed. A failure is only logged.
     pub(crate) async fn make_absent_data_dir(&self) {
         let server = self.clone();
         let make = move || match server.files().is_there(&server.data_dir)? {
@@ -118,13 +122,13 @@ impl Server {
         }
     }
 
-    /// Flushes the file systems of the data directory, its WAL and its tablespaces.
+    /// Syncs the file systems of the data directory, its WAL and its tablespaces.
     pub(crate) async fn flush(&self) -> Result<(), Problem> {
         let server = self.clone();
         blocking(move || server.flush_filled()).await?
     }
 
-    /// As [`Server::flush`]. Blocks.
+    /// Blocking implementation of [`Server::flush`].
     fn flush_filled(&self) -> Result<(), Problem> {
         let files = self.files();
         let elsewhere = outside(files, &self.data_dir, None)?.into_iter().map(|one| one.target);
@@ -137,7 +141,7 @@ impl Server {
         Ok(())
     }
 
-    /// Ends a fill: moves everything into place and replaces the mark by `mark`.
+    /// Moves any staged files into place and replaces the marker with `mark`.
     pub async fn fill_ended(&self, filling: Filling, mark: String) -> Result<(), Problem> {
         let server = self.clone();
         self.held
@@ -151,8 +155,8 @@ impl Server {
     }
 }
 
-/// True where the kernel says by the flush of a whole file system that data could not be written: from Linux 5.8 on.
-/// By the flush of a file each one says so. Source: syncfs(2).
+/// Returns true if syncfs reports write errors, which it does since Linux 5.8. fsync on a single
+/// file reports them on every kernel. Source: syncfs(2).
 pub(crate) fn flush_reports_losses() -> bool {
     reports_losses(&rustix::system::uname().release().to_string_lossy())
 }
@@ -183,7 +187,8 @@ mod tests {
     use crate::postgres::process::pidfd::Hold;
     use crate::postgres::testing::Process;
 
-    /// It writes on where its directory is now, and nothing lies in the old place. Promise P1.
+    /// The server keeps writing to the moved directory although the original path is empty. Promise
+    /// P1.
     #[tokio::test]
     async fn nothing_is_filled_while_a_moved_server_runs() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -205,7 +210,8 @@ mod tests {
         assert_eq!(told.map(reports_losses), [false, false, true, true, true, false]);
     }
 
-    /// A daemon that ends meanwhile would start half a copy.
+    /// Otherwise a daemon that is restarted in the meantime would start PostgreSQL on an incomplete
+    /// backup.
     #[tokio::test]
     async fn a_copy_is_marked_while_it_is_made() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -215,7 +221,8 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(Some("copy".into())));
     }
 
-    /// A server here would write to it, beside that of the cluster whose data directory was copied with its links.
+    /// This server would write to the WAL concurrently with the cluster whose data directory and
+    /// symlinks were copied.
     #[tokio::test]
     async fn a_restore_that_leads_to_the_wal_of_another_cluster_is_not_done() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -232,7 +239,8 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(Some("method".into())));
     }
 
-    /// It was moved aside as a person's, and the next copy had no room beside it. Promise P7.
+    /// Otherwise the data would be moved aside as a manual restore, leaving no space for the next
+    /// base backup. Promise P7.
     #[tokio::test]
     async fn what_was_restored_is_ours_before_it_is_flushed() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -248,7 +256,7 @@ mod tests {
         assert_eq!(next_life.holds_other_data(), Ok(false));
     }
 
-    /// The copy would lie between its files. Promise P4.
+    /// The backup would be mixed with the existing files. Promise P4.
     #[tokio::test]
     async fn no_copy_is_made_over_what_lies_there() {
         let dir = tempfile::tempdir().expect("a directory");

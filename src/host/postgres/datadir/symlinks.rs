@@ -1,8 +1,8 @@
-//! Symbolic links that an operator made in the data directory: to another disk for the WAL or the log, to settings and
-//! certificates elsewhere. A new copy has none of them, and pg_rewind refuses a link where the source has a
-//! file or a directory.
+//! Preserves the symlinks that the operator created in the data directory, such as those to a
+//! separate WAL or log disk, or to external settings and certificates. A new base backup does not
+//! contain them, and pg_rewind fails on a symlink where the source has a file or directory.
 //!
-//! They are noted beside Surus's state until the next start, which puts them back.
+//! The symlinks are recorded in the state directory and restored at the next start.
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -14,26 +14,27 @@ use crate::postgres::Server;
 use crate::postgres::provision::initdb::option_name;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The one link that stays through a rewind, and that pg_basebackup makes itself.
+/// The only symlink that survives a rewind and that pg_basebackup can create itself.
 const WAL: &str = "pg_wal";
-/// The other directories that may lie elsewhere: none of them holds data.
+/// The other directories that may be symlinks. None of them contains data.
 const DIRECTORIES: [&str; 3] = ["log", "pg_log", "pg_stat_tmp"];
-/// Name of a link until it has its place; a dot-name, so that it does not count as content.
+/// Temporary name of a symlink. It starts with a dot so that the directory is still treated as
+/// empty.
 const DRAFT: &str = ".surus-link";
 
 impl Server {
-    /// Keeps what belongs to this server alone: its certificate, and links. Call it before the data
-    /// directory is rewound, emptied or moved aside.
+    /// Saves the files that are specific to this server: its certificate and its symlinks. Call it
+    /// before the data directory is rewound, emptied or moved aside.
     pub(crate) async fn keep_own(&self) {
         self.keep_tls_files().await;
         self.keep_links().await;
     }
 
-    /// Notes the links. An earlier note stays until a server has run: half a copy of another one may lie
-    /// here by now. A failure is logged.
+    /// Records the symlinks. An earlier record is kept until a server has run, because the
+    /// directory may now contain a partial copy of another server. A failure is only logged.
     async fn keep_links(&self) {
         let server = self.clone();
-        // In its turn: the thread of a rewind that was called off may be taking links away.
+        // Take the lock, because the thread of a canceled rewind may still be removing symlinks.
         let noted = self.held.changing(move || server.note_links()).await;
         if let Err(problem) = noted.and_then(|noted| noted) {
             tracing::warn!(%problem, "links in the data directory may be lost");
@@ -55,8 +56,8 @@ impl Server {
         if text.is_empty() { Ok(()) } else { files.write_note(&note, &text) }
     }
 
-    /// Puts the noted links in the place of another server's files, unless a server has run with these
-    /// since. Blocks. A failure is logged.
+    /// Replaces the files copied from another server with the recorded symlinks, unless a server
+    /// has run since they were recorded. A failure is only logged. This call blocks.
     pub(crate) fn return_links(&self) {
         if let Err(problem) = self.try_return_links() {
             tracing::warn!(%problem, "a link is missing in the data directory");
@@ -67,13 +68,13 @@ impl Server {
         let (files, note) = (self.files(), self.links_note());
         let noted = self.noted_links()?;
         if !noted.is_empty() && !self.has_run_since(&note) {
-            // One that fails keeps none of the others away.
+            // A failure does not prevent the remaining symlinks from being restored.
             let mut returned = Ok(());
             for (path, target) in &noted {
                 returned = returned.and(self.return_link(path, target));
             }
             returned?;
-            // The note goes last, also for a disk that loses its power.
+            // Sync before removing the record, so that a power failure cannot lose both.
             files.sync_dir(&self.data_dir)?;
         }
         files.remove(&note)
@@ -87,7 +88,7 @@ impl Server {
         if path.ends_with(WAL) || is_link || is_dir && !may_lie_elsewhere(path) {
             return Ok(());
         }
-        // PostgreSQL would not start with it, and does with what is here.
+        // PostgreSQL would not start with a dangling symlink, but it starts with the current file.
         if !files.is_there(&self.data_dir.join(target))? {
             return Err(problem!("{} led to {}, which is gone", path.display(), target.display()));
         }
@@ -103,8 +104,8 @@ impl Server {
         linked.context(format_args!("could not link {} again", path.display()))
     }
 
-    /// Gives pg_rewind files that it can write, in the place of noted links and of files that this
-    /// account may only read: at those it breaks off half-way. Blocks.
+    /// Replaces the recorded symlinks and read-only files with writable files, because pg_rewind
+    /// would fail on them midway. This call blocks.
     pub(crate) fn make_writable(&self) -> Result<(), Problem> {
         let (files, noted) = (self.files(), self.noted_links()?);
         for path in files.entries(&self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
@@ -132,7 +133,8 @@ impl Server {
         opened.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
-    /// Lets this account write a file of its own; that of another account has to be replaced.
+    /// Adds write permission to a file owned by the PostgreSQL OS user. A file owned by another
+    /// user has to be replaced instead.
     fn open_up(&self, path: &Path) -> io::Result<()> {
         self.files().at(path, || {
             let mode = fs::symlink_metadata(path)?.mode() & 0o7777;
@@ -140,7 +142,8 @@ impl Server {
         })
     }
 
-    /// Adds the `waldir` of the cluster that was here before to pg_basebackup's options, unless they name one.
+    /// Adds the previous cluster's WAL directory to pg_basebackup's options, unless they already
+    /// specify `waldir`.
     pub(crate) async fn with_own_waldir(
         &self,
         mut options: Vec<String>,
@@ -152,7 +155,7 @@ impl Server {
         let Some((dir, free)) = blocking(move || server.own_waldir()).await?? else {
             return Ok(options);
         };
-        // Where its disk is not mounted, root's empty directory lies there.
+        // If the WAL disk is not mounted, the path is an empty directory owned by root.
         let is_ours = match &free {
             Some(free) => self.may_write(free).await,
             None => false,
@@ -167,7 +170,8 @@ impl Server {
         Ok(options)
     }
 
-    /// The directory that had the WAL, and the place for it there now, if there is one.
+    /// Returns the previous WAL directory and, if there is one, an empty directory at that location
+    /// that can receive the WAL.
     fn own_waldir(&self) -> Result<Option<(PathBuf, Option<PathBuf>)>, Problem> {
         let noted = self.noted_links()?.into_iter().find(|(path, _)| path.ends_with(WAL));
         let dir = match noted {
@@ -180,8 +184,8 @@ impl Server {
         }))
     }
 
-    /// pg_basebackup demands an empty directory, and a mount point has a `lost+found`: the WAL gets a
-    /// directory in there then.
+    /// Returns `dir` if it is empty, or else an empty `pg_wal` subdirectory. pg_basebackup requires
+    /// an empty directory, but a mount point contains `lost+found`.
     fn empty_in(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
         let files = self.files();
         let is_empty = |dir: &Path| files.below(dir, || Ok(fs::read_dir(dir)?.next().is_none()));
@@ -196,11 +200,12 @@ impl Server {
         Ok(is_empty(&inside)?.then_some(inside))
     }
 
-    /// The noted links: their paths, and where they led.
+    /// Returns the paths and targets of the recorded symlinks.
     fn noted_links(&self) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
         let note = self.files().read(&self.links_note())?.unwrap_or_default();
         let links = note.lines().filter_map(|line| line.split_once(' '));
-        // PostgreSQL's account may have written anything there.
+        // Validate the names, because the PostgreSQL OS user could have written anything to the
+        // file.
         let links = links.filter(|(name, _)| !name.contains('/') && !name.starts_with('.'));
         Ok(links.map(|(name, target)| (self.data_dir.join(name), target.into())).collect())
     }
@@ -210,7 +215,7 @@ impl Server {
     }
 }
 
-/// Where this entry of a data directory leads, if it is a link to keep.
+/// Returns the target of a data directory entry if it is a symlink that should be preserved.
 fn target(path: &Path) -> io::Result<Option<PathBuf>> {
     if !path.is_symlink() {
         Ok(None)
@@ -227,7 +232,8 @@ fn may_lie_elsewhere(dir: &Path) -> bool {
     DIRECTORIES.iter().any(|name| dir.ends_with(name))
 }
 
-/// The line of a link in the note; `None`: it could not be read back from one.
+/// Formats a symlink as a line of the state file. Returns `None` if the line could not be parsed
+/// again.
 fn line(link: &Path, target: &Path) -> Option<String> {
     let (name, target) = (link.file_name()?.to_str()?, target.to_str()?);
     let is_plain = !name.contains([' ', '\n']) && !target.contains('\n');

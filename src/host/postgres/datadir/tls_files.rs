@@ -1,11 +1,14 @@
-//! The certificate and the key of this server, where they lie in its data directory: pg_rewind and a
-//! new copy would leave another server's there, which clients that check the name refuse.
+//! Preserves this server's certificate and key if they are stored in the data directory. pg_rewind
+//! or a base backup would replace them with another server's, which clients that verify the host
+//! name reject.
 //!
-//! They are kept beside Surus's state until the next start, which puts them back: all or none, as
-//! PostgreSQL does not start with a key that is not its certificate's.
+//! The files are saved in the state directory and restored at the next start. Either both or
+//! neither are restored, because PostgreSQL does not start with a key that does not match its
+//! certificate.
 //!
-//! Absent on purpose: `ssl_ca_file` and `ssl_crl_file`. They are the cluster's, and those of a server
-//! that was away are out of date: an old list would let revoked certificates in again.
+//! `ssl_ca_file` and `ssl_crl_file` are deliberately excluded. They apply to the whole cluster, and
+//! the copies on a server that was offline are outdated. An old CRL would admit revoked
+//! certificates again.
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -18,14 +21,15 @@ use crate::postgres::Server;
 use crate::tls::libpq::ends_at;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// The settings that name such files.
+/// The settings that name the preserved files.
 const SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
 
-/// The text of each file, by its path below the data directory.
+/// The contents of each file, keyed by its path relative to the data directory.
 type Texts = BTreeMap<String, String>;
 
 impl Server {
-    /// Keeps the files; call it before another server's may come here. A failure is logged.
+    /// Saves the files. Call it before they can be replaced with another server's. A failure is
+    /// only logged.
     pub(crate) async fn keep_tls_files(&self) {
         if let Err(problem) = self.try_keep_tls_files().await {
             tracing::warn!(%problem, "this server's own certificate may be lost");
@@ -49,7 +53,8 @@ impl Server {
 
     fn keep_named(&self, named: &[String]) -> Result<(), Problem> {
         let (files, kept) = (self.files(), self.kept_tls_files());
-        // Half a copy of another server may lie here by now: those of an earlier call stay.
+        // Keep the files from an earlier call, because the directory may now contain a partial copy
+        // of another server.
         if files.is_there(&kept)? {
             if !self.has_run_since(&kept) {
                 return Ok(());
@@ -61,7 +66,7 @@ impl Server {
             let path = self.data_dir.join(inside);
             let look = files.at(&path, || fs::symlink_metadata(&path));
             let text = if look.is_ok_and(|it| it.is_file()) { files.read(&path)? } else { None };
-            // One of the two alone would not fit to what comes.
+            // Save both files or neither, because a single file would not match the other server's.
             let Some(text) = text else { return Ok(()) };
             texts.insert(inside.display().to_string(), text);
         }
@@ -71,15 +76,15 @@ impl Server {
         files.write_note(&kept, &serde_json::to_string(&texts).expect("texts are plain JSON"))
     }
 
-    /// Puts the kept files in the place of another server's, unless the certificate has ended meanwhile.
-    /// Blocks.
+    /// Replaces the other server's files with the saved files, unless the certificate has expired
+    /// in the meantime. This call blocks.
     ///
     /// # Errors
-    /// One cannot be read or written; the next attempt to start tries it again.
+    /// Returns an error if a file cannot be read or written. The next start tries again.
     pub(crate) fn return_tls_files(&self) -> Result<(), Problem> {
         let (files, kept) = (self.files(), self.kept_tls_files());
         let Some(text) = files.read(&kept)? else { return Ok(()) };
-        // PostgreSQL's account may have written anything there.
+        // The PostgreSQL OS user could have written anything to this file.
         let texts: Texts = serde_json::from_str(&text).unwrap_or_default();
         let is_over = self.has_run_since(&kept) || texts.values().any(|text| has_ended(text));
         for (named, own) in texts.iter().filter(|_| !is_over) {
@@ -97,9 +102,9 @@ impl Server {
         files.remove(&kept)
     }
 
-    /// True where a server was started here past Surus since the files were kept: those that lie here
-    /// now are in use, and may be newer. Each start writes postmaster.opts, which pg_rewind and
-    /// pg_basebackup leave out.
+    /// Returns true if a server was started here outside of Surus since the file `saved` was
+    /// written. The current files are then in use and may be newer. Every start writes
+    /// postmaster.opts, which pg_rewind and pg_basebackup do not copy.
     pub(crate) fn has_run_since(&self, kept: &Path) -> bool {
         let written = |path: &Path| self.files().at(path, || fs::metadata(path)?.modified()).ok();
         let started = written(&self.data_dir.join("postmaster.opts"));
@@ -111,7 +116,8 @@ impl Server {
     }
 }
 
-/// The path below the data directory; `None`: the file lies elsewhere, where nothing replaces it.
+/// Returns the path relative to the data directory, or `None` if the file is outside of it and
+/// therefore never replaced.
 pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
     let path = Path::new(named);
     let path = path.strip_prefix(data_dir).unwrap_or(path);
@@ -119,7 +125,8 @@ pub(crate) fn inside<'a>(data_dir: &Path, named: &'a str) -> Option<&'a Path> {
     (is_below && path != Path::new("")).then_some(path)
 }
 
-/// True for a certificate whose time is over; that of the copy's source serves more clients.
+/// Returns true if the certificate has expired. The source's certificate then works for more
+/// clients.
 fn has_ended(text: &str) -> bool {
     let certificate = CertificateDer::from_pem_slice(text.as_bytes()).ok();
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
@@ -135,13 +142,13 @@ mod tests {
     use crate::postgres::provision::basebackup::{Call, Remote};
     use crate::postgres::testing::with_programs;
 
-    /// A server whose certificate is `server.crt`, with this key.
+    /// Returns a server with the certificate `server.crt` and the given key file.
     fn server(dir: &Path, key: &str) -> Server {
         let names = "case $2 in ssl_cert_file) echo server.crt;; ssl_key_file) echo KEY;; esac";
         with_programs(dir, &[("postgres", names.replace("KEY", key).as_str())])
     }
 
-    /// The certificate that a start finds.
+    /// Returns the certificate that a start would use.
     fn found(server: &Server) -> String {
         server.return_tls_files().expect("put back");
         fs::read_to_string(server.data_dir.join("server.crt")).expect("it is there")
@@ -170,21 +177,21 @@ mod tests {
         assert_eq!(found(&server), "renewed");
     }
 
-    /// PostgreSQL would not start with the certificate of the one server and the key of the other.
+    /// PostgreSQL would not start with one server's certificate and another server's key.
     #[tokio::test]
     async fn a_certificate_is_not_kept_without_its_key() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = server(dir.path(), "server.key");
         let [cert, key] = ["server.crt", "server.key"].map(|name| server.data_dir.join(name));
         fs::write(&cert, "its own").expect("written");
-        // Copies leave links out, or have a file there.
+        // A copy omits the symlink or has a regular file in its place.
         std::os::unix::fs::symlink("../key", &key).expect("a link");
         server.keep_tls_files().await;
         fs::write(&cert, "the source's").expect("written");
         assert_eq!(found(&server), "the source's");
     }
 
-    /// The next start would find another server's certificate, and nothing said why.
+    /// Otherwise the next start would use another server's certificate without any explanation.
     #[tokio::test]
     async fn an_unreadable_configuration_is_told() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -195,7 +202,8 @@ mod tests {
         assert!(told.says("syntax error"), "{told}");
     }
 
-    /// Weeks may lie between the two, and others may have repaired the server meanwhile.
+    /// Weeks may pass between saving and restoring, and the operator may have repaired the server
+    /// in the meantime.
     #[tokio::test]
     async fn what_is_out_of_date_is_not_put_back() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -222,7 +230,8 @@ mod tests {
         }
     }
 
-    /// The daemon may be root, and PostgreSQL's account may write to the place where they are kept.
+    /// The daemon may run as root, and the PostgreSQL OS user can write to the file in which the
+    /// paths are saved.
     #[test]
     fn nothing_is_put_outside_of_the_data_directory() {
         let data = Path::new("/data");

@@ -1,7 +1,8 @@
-//! The postmaster's own log: everything that PostgreSQL writes unless its logging collector runs.
+//! Manages the server log, which receives all of PostgreSQL's output unless the logging collector
+//! is running.
 //!
-//! It lies beside the Raft log, so it must not fill that disk: PostgreSQL logs to it for as long as it
-//! runs, which may be years.
+//! The file is on the same disk as the Raft log and must not fill it. PostgreSQL writes to it for
+//! as long as it runs, which may be years.
 mod lines;
 mod records;
 
@@ -16,30 +17,33 @@ use crate::postgres::process::command::{TAIL_LINES, quoted};
 use lines::{is_fatal, told};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// A longer log is put away; one older log is kept.
+/// Size above which the log is rotated. One older log is kept.
 const LOG_BYTES_MAX: u64 = 16 << 20;
-/// Part of the log that is searched for the reason of a failure.
+/// Number of bytes at the end of the log that are searched for the cause of a failure.
 const LOG_BYTES_READ: u64 = 1 << 20;
-/// File in the data directory that names those of the logging collector.
+/// File in the data directory that lists the logging collector's current files.
 pub(crate) const COLLECTED: &str = "current_logfiles";
-/// Words in the first line of each start, whatever the language.
+/// Text that appears in the first log line of every start, in any language.
 const FIRST_LINE: &str = ", compiled by ";
 
 impl Server {
-    /// Path of the postmaster's own log, written until its logging collector takes over.
+    /// Returns the path of the server log, which PostgreSQL writes until its logging collector
+    /// takes over.
     pub fn log_path(&self) -> PathBuf {
         self.state_dir.join("postgresql.log")
     }
 
-    /// Last log lines of a server that ended, as the second half of a sentence. Blocks.
+    /// Returns the last log lines of a server that has exited, formatted as the suffix of a
+    /// message. This call blocks.
     pub fn last_words(&self) -> String {
         self.log_since(0)
     }
 
-    /// The lines behind byte `start` that tell the reason of a failure, as the second half of a
-    /// sentence, without statements and passwords: the sentence is shown to everybody. A log that is
-    /// shorter was put away meanwhile, and is read from its begin. Where the logging collector has taken
-    /// over, they are in its file. Blocks.
+    /// Returns the lines after byte `start` that explain a failure, formatted as the suffix of a
+    /// message. Statements and passwords are omitted, because the message is public.
+    ///
+    /// A log that is shorter than `start` has been rotated, and is read from the beginning. If the
+    /// logging collector has taken over, the lines come from its file. This call blocks.
     pub(crate) fn log_since(&self, start: u64) -> String {
         let mut lines = self.own_lines(start);
         if fatal(&lines).is_none()
@@ -50,8 +54,9 @@ impl Server {
         quoted(telling(&lines))
     }
 
-    /// As [`Server::log_since`], of a server that was up: clients may have been refused since its start, and what the
-    /// logging collector wrote does not tell them from the reason. The path of the log where that has none. Blocks.
+    /// Like [`Server::log_since`], for a server that had been running. The logging collector's file
+    /// is not used, because it does not distinguish refused clients from the cause of the failure.
+    /// Refers to the log's path if the server log shows no cause. This call blocks.
     pub(crate) fn reason_since(&self, start: u64) -> String {
         let lines = self.own_lines(start);
         match fatal(&lines) {
@@ -60,15 +65,15 @@ impl Server {
         }
     }
 
-    /// The lines of the postmaster's own log behind byte `start` that may be shown.
+    /// Returns the lines of the server log after byte `start` that are safe to publish.
     fn own_lines(&self, start: u64) -> Vec<String> {
         let start = if self.log_bytes() < start { 0 } else { start };
         let own = self.open_log(OpenOptions::new().read(true)).and_then(|log| end_of(log, start));
         told(&own.unwrap_or_default())
     }
 
-    /// What the logging collector has written since the last start, in plain text; `None`: nothing, or its log does not
-    /// show that start.
+    /// Returns the logging collector's output since the last start as plain text, or `None` if
+    /// there is none or it does not include that start.
     fn collected(&self) -> Option<String> {
         let names = self.files().read(&self.data_dir.join(COLLECTED)).ok()??;
         let named = |form: &'static str| {
@@ -83,14 +88,15 @@ impl Server {
         let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let start = text.rfind(FIRST_LINE).map(line);
         Some(match form {
-            // From the middle of a record on the others could not be told apart.
+            // Parsing must begin at the start of a record, or the following records could not be
+            // separated.
             "csvlog" => records::of_table(&text[start?..]),
             "jsonlog" => records::of_json(&text[start?..]),
             _ => text[start.unwrap_or(0)..].to_owned(),
         })
     }
 
-    /// Opens the log without following a symbolic link: the daemon itself made the file.
+    /// Opens the log without following a symlink, because the daemon itself created the file.
     pub(crate) fn open_log(&self, how: &mut OpenOptions) -> io::Result<File> {
         self.open_own(&self.log_path(), how)
     }
@@ -100,7 +106,7 @@ impl Server {
         self.files().at(path, || how.custom_flags(flags).open(path))
     }
 
-    /// Length of the log; 0 where there is none.
+    /// Returns the size of the log, or 0 if it does not exist.
     pub(crate) fn log_bytes(&self) -> u64 {
         let path = self.log_path();
         self.files().at(&path, || fs::symlink_metadata(&path)).map_or(0, |meta| meta.len())
@@ -110,12 +116,12 @@ impl Server {
         procfs::beside(&self.log_path(), ".1")
     }
 
-    /// Empties a long log. A running server goes on at its end: it opened the file to append to it.
-    /// The last of what the log held is the older log then; where the disk has no room for that, it
-    /// is gone. Blocks.
+    /// Truncates the log if it is too large. A running server continues at the new end, because it
+    /// opened the file in append mode. The end of the old contents is copied to the rotated log, or
+    /// lost if there is no space. This call blocks.
     ///
     /// # Errors
-    /// The log cannot be emptied.
+    /// Returns an error if the log cannot be truncated.
     pub fn shorten_log(&self) -> Result<(), Problem> {
         if self.log_bytes() <= LOG_BYTES_MAX {
             return Ok(());
@@ -127,7 +133,8 @@ impl Server {
         emptied.context(format_args!("could not empty {}", self.log_path().display()))
     }
 
-    /// Copies the end of the log: while the daemon was away it may have grown without bounds.
+    /// Copies only the end of the log, which may have grown without bound while the daemon was not
+    /// running.
     fn copy_log(&self) -> io::Result<()> {
         let mut log = self.open_log(OpenOptions::new().read(true))?;
         log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LOG_BYTES_MAX)))?;
@@ -142,7 +149,7 @@ impl Server {
     }
 }
 
-/// The text behind byte `start`; of a long one the end.
+/// Returns the text after byte `start`, or only its end if it is long.
 fn end_of(mut log: File, start: u64) -> io::Result<String> {
     let start = start.max(log.metadata()?.len().saturating_sub(LOG_BYTES_READ));
     log.seek(SeekFrom::Start(start))?;
@@ -151,16 +158,19 @@ fn end_of(mut log: File, start: u64) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Lines before the fatal one that are kept, too: they name a wrong setting.
+/// Number of lines before the fatal line that are also kept, because they can name an invalid
+/// setting.
 const LEAD_LINES: usize = 3;
 
-/// The last fatal line: those before it ended a session or a walreceiver, as each promotion does, and not the server.
+/// Returns the index of the last fatal line. Earlier fatal lines terminated a session or, as in
+/// every promotion, the WAL receiver, but not the server.
 fn fatal(lines: &[String]) -> Option<usize> {
     lines.iter().rposition(|line| is_fatal(line))
 }
 
-/// The lines that tell the reason: the last fatal one with what leads to it and explains it, else the last of all.
-/// What PostgreSQL does after it would push the reason out of a sentence that is shortened.
+/// Returns the lines that explain a failure: the last fatal line with its preceding lines and its
+/// details, or else the last lines of the log. Later lines are omitted, because they would push the
+/// cause out of a truncated message.
 fn telling(lines: &[String]) -> &[String] {
     match fatal(lines) {
         Some(fatal) => {
@@ -176,7 +186,7 @@ fn telling(lines: &[String]) -> &[String] {
 mod tests {
     use super::*;
 
-    /// The sentence of a failed start is shown by REST, without a login.
+    /// The message for a failed start is exposed through the REST API without authentication.
     #[test]
     fn the_end_of_the_log_is_told_without_statements_and_passwords() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -195,7 +205,7 @@ mod tests {
         assert!(!secrets.iter().any(|secret| told.contains(secret)), "{told}");
     }
 
-    /// It grew for days while the daemon was stopped, on the disk of the Raft log.
+    /// The log can grow for days on the Raft log's disk while the daemon is stopped.
     #[test]
     fn of_a_log_without_bounds_the_end_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -228,7 +238,7 @@ mod tests {
         assert!(telling(&[]).is_empty());
     }
 
-    /// Another account could have put it there, and REST shows the last lines.
+    /// Another user could have created the symlink, and the REST API exposes the last lines.
     #[test]
     fn a_log_that_is_a_link_is_not_read() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -240,7 +250,7 @@ mod tests {
         assert!(server.last_words().contains("a secret"));
     }
 
-    /// The postmaster's own log ends with the sentence that logging goes on elsewhere.
+    /// The server log ends with the message that logging continues elsewhere.
     #[test]
     fn what_the_logging_collector_wrote_of_this_start_is_told() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -259,7 +269,8 @@ mod tests {
         assert_eq!(server.last_words(), ": FATAL:  too early for it");
     }
 
-    /// The reason of a failed start was missing where PostgreSQL logs for tools alone.
+    /// The cause of a failed start must also be found if PostgreSQL writes only machine-readable
+    /// logs.
     #[test]
     fn a_log_for_tools_is_read_as_well() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -286,7 +297,7 @@ mod tests {
         assert_eq!(server.last_words(), " and said nothing");
     }
 
-    /// The log of a start that failed before says nothing of this one.
+    /// The log of an earlier failed start is irrelevant to the current start.
     #[test]
     fn only_what_was_written_since_a_start_is_told_of_it() {
         let dir = tempfile::tempdir().expect("a directory");

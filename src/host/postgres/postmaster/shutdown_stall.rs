@@ -1,9 +1,9 @@
-//! A fast shutdown that is held up from outside: by a hanging archive_command, or a client that
-//! receives nothing.
+//! Handles a fast shutdown that is blocked by a hung archive_command or by a client that does not
+//! read its WAL.
 //!
-//! Once the control file says that it is shut down, this server takes no write any more, whatever
-//! happens: its shutdown checkpoint is the end of the WAL. It only sends and archives existing WAL.
-//! Where that makes no progress the remaining processes are ended, and nothing is missing here.
+//! Once the control file shows that the server is shut down, it can no longer accept writes, and
+//! its shutdown checkpoint is the end of the WAL. It only sends and archives existing WAL. If that
+//! makes no progress, the remaining processes are terminated without losing any local data.
 mod lagging_replicas;
 
 use std::time::{Duration, Instant};
@@ -17,26 +17,29 @@ use crate::postgres::process::pidfd::Hold;
 use lagging_replicas::{BEHIND, Behind, REPLICA_MAX};
 use surus_pure::problem::Problem;
 
-/// Pause between two polls.
+/// Polling interval.
 const STEP: Duration = Duration::from_millis(300);
-/// Time for the archiver when only it is left; WAL that it leaves is archived later.
+/// Timeout for the archiver when it is the only process left. Any remaining WAL is archived later.
 const ARCHIVER_MAX: Duration = Duration::from_secs(3);
-/// Time for clients of logical decoding, from the begin of the stop: the shutdown checkpoint waits
-/// for them, and their slots keep their positions.
+/// Timeout for logical decoding clients, measured from the start of the shutdown. The shutdown
+/// checkpoint waits for these clients, and their slots keep their positions if they are
+/// disconnected.
 const LOGICAL_MAX: Duration = Duration::from_secs(5);
-/// Their walsenders, by their slots: titles do not tell them from physical ones.
+/// Queries the logical walsenders through their slots, because their titles do not distinguish them
+/// from physical walsenders.
 const LOGICAL: &str = "SELECT active_pid FROM pg_catalog.pg_replication_slots \
     WHERE slot_type OPERATOR(pg_catalog.=) 'logical' AND active_pid IS NOT NULL";
-/// Clients that only receive WAL: pg_receivewal, a backup tool. They replay nothing, as a standby
-/// does.
+/// Queries the clients that receive WAL without replaying it, such as pg_receivewal or a backup
+/// tool.
 const RECEIVERS: &str = "SELECT pid FROM pg_catalog.pg_stat_replication \
     WHERE replay_lsn IS NULL AND state OPERATOR(pg_catalog.=) 'streaming'";
-/// Longest time that such a client may receive nothing; its next connection gets the rest.
+/// Maximum time for which such a client may make no progress. It receives the remaining WAL on its
+/// next connection.
 const RECEIVER_MAX: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// The clients that a shutdown may wait for in vain, asked for before it; none where PostgreSQL
-    /// does not answer.
+    /// Returns the clients that could block a shutdown. Call it before the shutdown starts. The
+    /// result is empty if PostgreSQL does not respond.
     pub(crate) async fn clients(&self, postmaster: &Hold) -> Clients {
         let Ok(session) = self.session("Surus stop").await else { return Clients::default() };
         let logical = walsenders_of(&session, LOGICAL, postmaster).await;
@@ -46,9 +49,11 @@ impl Server {
         Clients { logical, receivers, behind: behind(&session, postmaster).await }
     }
 
-    /// Waits for the end of a fast shutdown. `false`: it did not end within `limit`, or everything
-    /// is written and it is held up. Walsenders that hold it up before that are ended: those of
-    /// logical decoding after [`LOGICAL_MAX`], those of replicas after [`REPLICA_MAX`], others by
+    /// Waits for a fast shutdown to finish. Returns false if it does not finish within `limit`, or
+    /// if it stalls after everything has been written.
+    ///
+    /// Walsenders that block the shutdown checkpoint are terminated: for logical decoding after
+    /// [`LOGICAL_MAX`], for replicas after [`REPLICA_MAX`], and for other clients by
     /// [`Clients::end_receivers`].
     pub(crate) async fn shuts_down_within(
         &self,
@@ -65,12 +70,12 @@ impl Server {
             if begun.elapsed() >= LOGICAL_MAX {
                 end_all(&mut clients.logical);
             }
-            // On a disk that hangs it cannot be read.
+            // Reading the control file blocks if the disk is hung.
             let left = limit.saturating_sub(begun.elapsed());
             let Ok(control) = tokio::time::timeout(left, self.control()).await else { break };
             let control = control.unwrap_or_default();
             if !control.clean() {
-                // Its checkpoint has begun: no walsender holds it up any more.
+                // Once the shutdown checkpoint has started, walsenders no longer block it.
                 if control.state != "shutting down" {
                     clients.end_receivers();
                     clients.end_behind(begun.elapsed());
@@ -93,7 +98,8 @@ impl Server {
         false
     }
 
-    /// Titles of all walsenders; that of a physical one names the position it has sent.
+    /// Returns the titles of all walsenders. The title of a physical walsender contains the LSN
+    /// that it has sent.
     async fn walsenders(&self) -> Result<Vec<String>, Problem> {
         let server = self.clone();
         let look = move || {
@@ -110,7 +116,7 @@ impl Server {
     }
 }
 
-/// Walsenders, held, whose clients may hold up a shutdown.
+/// Handles of the walsenders whose clients may block a shutdown.
 #[derive(Default)]
 pub(crate) struct Clients {
     logical: Vec<Hold>,
@@ -119,7 +125,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Ends the walsenders whose clients have taken nothing for [`RECEIVER_MAX`].
+    /// Terminates the walsenders whose clients have made no progress for [`RECEIVER_MAX`].
     fn end_receivers(&mut self) {
         for receiver in self.receivers.iter_mut().filter(|receiver| !receiver.held.is_ended()) {
             if receiver.stands_still(Instant::now()) {
@@ -128,7 +134,8 @@ impl Clients {
         }
     }
 
-    /// The same for replicas, `since` the begin of the stop.
+    /// Terminates the walsenders of stalled replicas. `since` is the time since the start of the
+    /// shutdown.
     fn end_behind(&self, since: Duration) {
         let given_up = self.behind.iter().filter(|one| one.is_given_up(since));
         given_up.for_each(|one| end(&one.held, "a replica"));
@@ -146,7 +153,7 @@ impl Receiver {
         Receiver { held, standstill: Standstill::default() }
     }
 
-    /// True when it has sent nothing for [`RECEIVER_MAX`], by its title.
+    /// Returns true if the title shows that the walsender has sent nothing for [`RECEIVER_MAX`].
     fn stands_still(&mut self, now: Instant) -> bool {
         let title = read(self.held.pid, "cmdline").ok().flatten().unwrap_or_default();
         let title = String::from_utf8_lossy(&title).into_owned();
@@ -154,7 +161,7 @@ impl Receiver {
     }
 }
 
-/// The walsenders that `question` names, as far as they are this postmaster's.
+/// Returns handles of the walsenders that `query` lists, if they are children of this postmaster.
 async fn walsenders_of(session: &Session, question: &str, postmaster: &Hold) -> Vec<Hold> {
     let rows = session.rows(question).await.unwrap_or_default();
     rows.iter().filter_map(|row| child(row.get(0)?, postmaster)).collect()
@@ -170,8 +177,8 @@ fn child(pid: &str, postmaster: &Hold) -> Option<Hold> {
     postmaster.child(pid.parse().ok()?).ok().flatten()
 }
 
-/// Sends SIGTERM as pg_terminate_backend does, on every call: at the first a walsender may be
-/// blocked in its last message to a client that receives nothing.
+/// Sends SIGTERM, like pg_terminate_backend. It is repeated on every call, because after the first
+/// signal a walsender may block while sending its last message to a client that does not read.
 fn end_all(walsenders: &mut Vec<Hold>) {
     walsenders.retain(|walsender| !walsender.is_ended());
     walsenders.iter().for_each(|walsender| end(walsender, "a client of logical decoding"));
@@ -185,20 +192,20 @@ fn end(walsender: &Hold, client: &str) {
     }
 }
 
-/// The last titles of the walsenders, and since when they are unchanged.
+/// The most recent walsender titles, and the time since which they have been unchanged.
 #[derive(Default)]
 struct Standstill {
     seen: Option<(Vec<String>, Instant)>,
 }
 
 impl Standstill {
-    /// True when no title has changed for longer than its [`patience`].
+    /// Returns true if no title has changed within the [`patience`].
     fn is_over(&mut self, walsenders: &[String], now: Instant) -> bool {
         let lasts = self.lasts(walsenders, now);
         patience(walsenders).is_some_and(|patience| lasts >= patience)
     }
 
-    /// Time since which these titles are unchanged.
+    /// Returns how long these titles have been unchanged.
     fn lasts(&mut self, walsenders: &[String], now: Instant) -> Duration {
         match &self.seen {
             Some((known, since)) if known == walsenders => now.duration_since(*since),
@@ -210,8 +217,8 @@ impl Standstill {
     }
 }
 
-/// Time without progress that counts as a standstill; `None`: a walsender does not show its
-/// progress.
+/// Returns the time without progress after which the shutdown is stalled, or `None` if a walsender
+/// does not show its progress.
 fn patience(walsenders: &[String]) -> Option<Duration> {
     if walsenders.is_empty() {
         return Some(ARCHIVER_MAX);

@@ -1,6 +1,6 @@
-//! The lock of a Unix socket that an earlier server left, with a pid that is another's by now, or with
-//! none: PostgreSQL takes any live process of its account for the one that made it, refuses an empty
-//! lock always, and does not start.
+//! Removes a stale Unix socket lock file that is empty or contains a PID that has been reused.
+//! PostgreSQL would not start: it treats any live process of its OS user as the owner of the lock,
+//! and always rejects an empty lock file.
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,22 +13,22 @@ use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
-/// Default directories of the socket: PostgreSQL's own and Debian's.
+/// Default socket directories of upstream PostgreSQL and of Debian.
 const DEFAULT_DIRS: &str = "/tmp, /var/run/postgresql";
-/// Time in which a server that starts has surely written its pid into the lock.
+/// Time within which a starting server has written its PID to the lock file.
 const BEGINS_MAX: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Removes locks in the socket directories of `files` that name this data directory and a
-    /// process that is no server of PostgreSQL. Blocks.
+    /// Removes the lock files in the socket directories of `files` that refer to this data
+    /// directory and to a process that is not PostgreSQL. This call blocks.
     ///
     /// # Errors
-    /// A lock could not be read or removed.
+    /// Returns an error if a lock file could not be read or removed.
     pub(crate) fn remove_stale_socket_locks(&self, files: &ConfFiles) -> Result<(), Problem> {
         let conf = files.postgresql_conf.as_deref().unwrap_or_default();
         let named = setting_in(conf, "unix_socket_directories");
         let dirs = named.as_deref().unwrap_or(DEFAULT_DIRS).split(',');
-        // A relative one begins at the data directory.
+        // A relative path is relative to the data directory.
         for dir in dirs.map(|dir| self.data_dir.join(dir.trim().trim_matches('"'))) {
             let socket = dir.join(format!(".s.PGSQL.{}", self.connection.port));
             self.remove_stale_socket_lock(&socket)?;
@@ -42,10 +42,11 @@ impl Server {
         if text.is_empty() {
             return self.remove_empty_lock(&lock);
         }
-        // An unreadable lock is left to PostgreSQL, which says what is wrong with it.
+        // Leave an unparsable lock file to PostgreSQL, which reports the problem.
         let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
         let alive = Pid::from_raw(file.pid).is_some_and(|pid| test_kill_process(pid).is_ok());
-        // In the data directory it may be the leader's, by a copy or a rewind.
+        // A lock file in the data directory may have been copied from the leader by a base backup
+        // or a rewind.
         let is_inside = socket.parent().is_some_and(|dir| dir == self.data_dir);
         let ours = is_inside || Path::new(&file.data_dir) == self.data_dir;
         if !alive || !ours || is_server(file.pid)? {
@@ -60,8 +61,9 @@ impl Server {
         self.files().remove(socket)
     }
 
-    /// A server that is killed at its start can leave it without a pid, and PostgreSQL then refuses every
-    /// start. One that begins just now fills it at once.
+    /// Removes a lock file that stays empty. A server that is killed during startup can leave such
+    /// a file, which prevents all later starts. A server that is currently starting fills it
+    /// immediately.
     fn remove_empty_lock(&self, lock: &Path) -> Result<(), Problem> {
         std::thread::sleep(BEGINS_MAX);
         if self.files().read(lock)?.is_none_or(|text| !text.is_empty()) {
@@ -78,7 +80,7 @@ mod tests {
     use crate::postgres::Connection;
     use crate::postgres::testing::Process;
 
-    /// PostgreSQL itself judges every other lock.
+    /// PostgreSQL itself evaluates all other lock files.
     #[test]
     fn only_a_lock_whose_pid_went_to_another_program_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -110,7 +112,8 @@ mod tests {
         other.kill().and_then(|()| other.wait()).expect("it ends");
     }
 
-    /// One that begins just now writes its pid at once: without its lock, two would share a socket.
+    /// A starting server writes its PID immediately. If its lock were removed, two servers could
+    /// share a socket.
     #[test]
     fn only_a_lock_that_stays_empty_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -128,7 +131,7 @@ mod tests {
         assert_eq!(seen, [false, true]);
     }
 
-    /// PostgreSQL's own place, where the configuration names none.
+    /// PostgreSQL's default directory is used if the configuration specifies none.
     #[test]
     fn a_stale_lock_in_the_usual_place_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");

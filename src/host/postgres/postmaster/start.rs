@@ -1,4 +1,4 @@
-//! Starting the postmaster: directly, in a session of its own, so that it outlives the daemon.
+//! Starts the postmaster directly and in a new session, so that it outlives the daemon.
 mod stale_state;
 
 use std::fs::OpenOptions;
@@ -26,31 +26,32 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::directories;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The state in which a start counts as done.
+/// The state in which a start is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ready {
-    /// PostgreSQL accepts connections, or is a standby that accepts none (hot_standby off).
+    /// PostgreSQL accepts connections, or is a standby with hot_standby off.
     Accepting,
     /// PostgreSQL is out of recovery.
     ReadWrite,
-    /// The postmaster has read its configuration and runs; recovery may take hours more.
+    /// The postmaster has read its configuration and is running. Recovery may still take hours.
     LeaseStatus,
 }
 
-/// Pause between two polls of a starting server.
+/// Polling interval for a starting server.
 const STEP: Duration = Duration::from_millis(10);
-/// Time for the children of a postmaster that failed to start: on a busy machine they may stand still for seconds.
+/// Timeout for the children of a failed postmaster to exit. On a busy host they may be stalled for
+/// seconds.
 const CHILDREN_END: Duration = Duration::from_secs(5);
-/// The setting that names the directories of sockets.
+/// The setting that lists the socket directories.
 const SOCKETS: &str = "unix_socket_directories";
-/// Those that distributions build into PostgreSQL.
+/// The socket directories that distributions compile into PostgreSQL.
 const BUILT_IN: [&str; 2] = ["/var/run/postgresql", "/run/postgresql"];
 
 impl Server {
-    /// Writes the configuration files and starts PostgreSQL; returns the postmaster's pid once it
-    /// is `ready`.
+    /// Writes the configuration files and starts PostgreSQL. Returns the postmaster's PID once the
+    /// server is `ready`.
     ///
-    /// After `timeout` the error says that the server goes on; it is left running.
+    /// After `timeout`, returns an error and leaves the server running.
     pub async fn start(
         &self,
         files: &ConfFiles,
@@ -66,7 +67,7 @@ impl Server {
         let (pid, exit) = self.launch(files)?;
         let server = self.clone();
         if let Err(problem) = blocking(move || server.note_own(pid)).await? {
-            // It runs: a failed start would say that it does not.
+            // Only warn, because the server is running and an error would imply that it is not.
             tracing::warn!(
                 %problem,
                 "the next life of this daemon takes this server for a foreign one"
@@ -94,8 +95,8 @@ impl Server {
         }
     }
 
-    /// Waits for the children of a postmaster that has ended, for a moment: its logging collector is the last to
-    /// end, and writes until then.
+    /// Waits briefly for the children of a postmaster that has exited. The logging collector exits
+    /// last and writes until then.
     async fn children_end(&self) {
         let deadline = Instant::now() + CHILDREN_END;
         loop {
@@ -108,10 +109,11 @@ impl Server {
         }
     }
 
-    /// Waits until a postmaster that runs already is `ready`.
+    /// Waits until an already running postmaster is `ready`.
     ///
     /// # Errors
-    /// It ended, or is a standby that is to accept writes.
+    /// Returns an error if the postmaster exits, or if it is a standby and `ready` requires it to
+    /// accept writes.
     pub async fn await_ready(&self, held: &Hold, ready: Ready) -> Result<(), Problem> {
         while !self.is_ready(held.pid, ready).await? {
             if held.is_ended() {
@@ -142,7 +144,8 @@ impl Server {
         self.make_named_dirs(files);
         self.return_links();
         self.note_locations();
-        // What a copy had begun to fill before may be another cluster's by the time of the next one.
+        // The tablespace directories of an interrupted base backup may belong to another cluster by
+        // the time of the next base backup.
         self.forget_tablespaces()?;
         self.close_to_others(files.postgresql_conf.as_deref().unwrap_or_default());
         self.write_conf_files(files)?;
@@ -157,14 +160,15 @@ impl Server {
             tracing::warn!(%problem, "PostgreSQL may archive no WAL until its archive takes a history");
         }
         self.shorten_log()?;
-        // PostgreSQL does so itself, unless it fails before: it names the log of an earlier start.
+        // The file names the log of an earlier start. PostgreSQL removes it too, but not if it
+        // fails early.
         self.files().remove(&self.data_dir.join(COLLECTED))?;
         Ok(self.log_bytes())
     }
 
-    /// Creates missing directories that the settings name. The daemon's own start knows too little of
-    /// them: the dynamic configuration changes, and /run is emptied by others. One that cannot be
-    /// made is left to PostgreSQL, which may do without it. Blocks.
+    /// Creates missing directories that the settings refer to. Doing this at daemon startup is not
+    /// enough, because the dynamic configuration changes and other programs empty /run. A failure
+    /// is only logged, because PostgreSQL may not need the directory. This call blocks.
     fn make_named_dirs(&self, files: &ConfFiles) {
         let conf = files.postgresql_conf.as_deref().unwrap_or_default();
         let tell = |name: &str, dir: &Path, made: io::Result<()>| {
@@ -177,17 +181,19 @@ impl Server {
             let named = setting_in(conf, name).unwrap_or_default();
             directories(&named).for_each(|dir| tell(name, dir, self.files().make_dir(dir)));
         }
-        // Of the log's directory PostgreSQL makes the last part alone, which other accounts cannot enter, and does not
-        // start without the others.
+        // PostgreSQL creates only the last component of the log directory, which other users cannot
+        // enter, and does not start if the parents are missing.
         let log = PathBuf::from(setting_in(conf, "log_directory").unwrap_or_default());
         if log.is_absolute() {
             tell("log_directory", &log, self.files().make_dir_like(&log, &self.data_dir));
         }
     }
 
-    /// Creates a built-in directory of sockets where it is missing and PostgreSQL uses it: a boot empties /run. Others
-    /// that its own files alone name are left to it: its account writes them, and root would give it any place.
-    /// Precondition: the files are written.
+    /// Creates a compiled-in socket directory if it is missing and PostgreSQL uses it, because /run
+    /// is emptied at boot. The configuration files must have been written.
+    ///
+    /// Other directories that only PostgreSQL's own files name are not created. The PostgreSQL OS
+    /// user can write those files, and could make root give it a directory anywhere.
     async fn make_built_in_dir(&self, files: &ConfFiles, dir: &Path) {
         let conf = files.postgresql_conf.as_deref().unwrap_or_default();
         if dir.exists() || setting_in(conf, SOCKETS).is_some() {
@@ -210,12 +216,12 @@ impl Server {
             .context(format_args!("could not start {}", self.bin_dir.display()))?;
         let pid = child.id().ok_or("PostgreSQL ended before it began")? as i32;
         if let Err(problem) = self.hold_child(pid) {
-            // A server that cannot be held could not be stopped for certain either.
+            // Without a pidfd the server could not be stopped reliably, so kill it now.
             let _ = child.start_kill();
             return Err(problem);
         }
         let (tell, exit) = watch::channel(None);
-        // Reaps it whenever it ends, long after this start.
+        // Reap the postmaster when it exits, which may be long after this start.
         tokio::spawn(async move {
             let ended = child.wait().await;
             let text = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
@@ -224,7 +230,8 @@ impl Server {
         Ok((pid, exit))
     }
 
-    /// Holds a child that is not reaped yet, so that no other process can have its pid.
+    /// Starts tracking a child that has not been reaped yet, so that its PID cannot have been
+    /// reused.
     fn hold_child(&self, pid: i32) -> Result<(), Problem> {
         let held = Hold::open(pid).context("could not hold PostgreSQL")?;
         held.into_iter().for_each(|hold| self.held.set(Arc::new(hold)));
@@ -238,7 +245,8 @@ impl Server {
         let again = log.try_clone().context("no file descriptor")?;
         let mut command = Command::new(self.program("postgres"));
         command.arg("-D").arg(&self.data_dir);
-        // A file that ours includes may name another: a distribution's names the cluster it made.
+        // An included file may name a different data directory, such as the cluster that a
+        // distribution created.
         command.arg(format!("--data_directory={}", self.data_dir.display()));
         command.args(self.conf_argument());
         command.args(&files.arguments).current_dir("/");
@@ -247,8 +255,8 @@ impl Server {
         if files.postgresql_conf.as_ref().is_some_and(|text| text.contains("passfile=")) {
             without_other_logins(command.as_std_mut());
         }
-        // Where a unit protects the daemon from the kernel's killer, the postmaster is, too, but not
-        // its sessions (PostgreSQL's manual, "Linux Memory Overcommit").
+        // If a systemd unit protects the daemon from the OOM killer, the postmaster inherits that
+        // protection, but its backends must not (PostgreSQL manual, "Linux Memory Overcommit").
         command.env("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj");
         let run_as = self.run_as.clone();
         // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
@@ -278,9 +286,10 @@ impl Server {
 
     async fn answers(&self, ready: Ready) -> bool {
         match Session::open(&self.connection, "Surus start").await {
-            // It is up; a refused login is reported where the login is needed.
+            // The server is up. A refused login is reported by the operation that needs it.
             Err(Refusal::Denied(_)) if ready == Ready::Accepting => true,
-            // Logins are checked after recovery or in hot standby: the control file shows which.
+            // Logins are checked both after recovery and in hot standby, so use the control file to
+            // distinguish the two.
             Err(Refusal::Denied(_)) => self.control().await.is_ok_and(|at| at.out_of_recovery()),
             Err(Refusal::NotThere(_) | Refusal::Failed(_)) => false,
             Ok(_) if ready == Ready::Accepting => true,
@@ -291,16 +300,17 @@ impl Server {
         }
     }
 
-    /// Notes for later lives of the daemon that Surus started this postmaster.
+    /// Records for later runs of the daemon that Surus started this postmaster.
     fn note_own(&self, pid: i32) -> Result<(), Problem> {
         let note = procfs::identity(pid)?.unwrap_or_default();
         self.files().write_note(&self.own_note(), &note)
     }
 
-    /// True when the live process `pid` is the postmaster that Surus started last. Blocks.
+    /// Returns true if the running process `pid` is the postmaster that Surus started most
+    /// recently. This call blocks.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn is_our_own(&self, pid: i32) -> Result<bool, Problem> {
         let note = self.files().read(&self.own_note())?;
         Ok(note.is_some() && note == procfs::identity(pid)?)

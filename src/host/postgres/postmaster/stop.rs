@@ -1,4 +1,4 @@
-//! Stopping the postmaster, and noticing at once when it ends by itself.
+//! Stops the postmaster, and detects immediately when it exits unexpectedly.
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,21 +17,23 @@ use surus_pure::postgres::wal::archive_words;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// State of a stopped cluster by its control file; all defaults where that cannot be read.
+/// State of a stopped cluster according to its control file. All fields have default values if the
+/// file is unreadable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stopped {
-    /// Timeline of the latest checkpoint; 0 where the control file cannot be read.
+    /// Timeline of the latest checkpoint, or 0 if the control file is unreadable.
     pub timeline: u32,
-    /// Position of the latest checkpoint; after a clean stop of a primary its shutdown checkpoint.
+    /// LSN of the latest checkpoint. After a clean shutdown of a primary, this is the shutdown
+    /// checkpoint.
     pub checkpoint: Lsn,
-    /// True after an orderly shutdown, in or out of recovery; false also where the control file
-    /// cannot be read.
+    /// Whether the shutdown was clean, in or out of recovery. False if the control file is
+    /// unreadable.
     pub clean: bool,
-    /// The strongest means that was needed to stop it.
+    /// The most forceful method that was needed to stop the server.
     pub by: StoppedBy,
 }
 
-/// The means by which a server was stopped, the mildest first.
+/// The method by which a server was stopped, from least to most forceful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StoppedBy {
     /// PostgreSQL was not running.
@@ -42,24 +44,25 @@ pub enum StoppedBy {
     Kill,
 }
 
-/// Longest time for an immediate shutdown before SIGKILL.
+/// Timeout for an immediate shutdown, after which SIGKILL is sent.
 const IMMEDIATE_MAX: Duration = Duration::from_secs(5);
-/// The same for what is left of a server that has shut down: an archiver whose command heeds no signal.
+/// Timeout for the remaining processes of a server that has shut down, such as an archiver whose
+/// command ignores signals.
 const LEFT_MAX: Duration = Duration::from_secs(1);
-/// Time for the kernel to end killed processes.
+/// Timeout for killed processes to exit.
 const KILL_WAIT: Duration = Duration::from_secs(30);
-/// Time that a stop goes on polling while it cannot determine whether a server runs.
+/// Time for which a stop keeps retrying while it cannot determine whether a server is running.
 const LOOK_MAX: Duration = Duration::from_secs(30);
-/// Pause between two of these polls.
+/// Interval between those retries.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 impl Server {
-    /// Stops PostgreSQL; done only when no process of this data directory is left.
+    /// Stops PostgreSQL, and returns only when no process of this data directory is left.
     ///
-    /// Fast becomes immediate after `escalate_after`, immediate becomes SIGKILL after at most 5 s.
-    /// `None`: a fast shutdown takes as long as it takes. With a limit, a shutdown that has written
-    /// everything and is held up from outside is not waited for (shut_down.rs); it is clean all the
-    /// same.
+    /// A fast shutdown escalates to immediate after `escalate_after`, and an immediate shutdown
+    /// escalates to SIGKILL after at most 5 s. If `escalate_after` is `None`, a fast shutdown has
+    /// no timeout. Otherwise a shutdown that has written everything but is blocked by the archiver
+    /// or a client is cut short, and is still clean.
     pub async fn stop(
         &self,
         mode: StopMode,
@@ -67,7 +70,7 @@ impl Server {
     ) -> Result<Stopped, Problem> {
         let mut by = StoppedBy::Nothing;
         let begun = Instant::now();
-        // Done when a complete search finds neither the process that was held nor its children.
+        // Repeat until a complete scan finds neither the tracked postmaster nor its children.
         loop {
             if let Some(postmaster) = self.look_until_seen().await? {
                 by = by.max(self.end(&postmaster, mode, escalate_after).await?);
@@ -81,7 +84,7 @@ impl Server {
                 return Err(problem!("PostgreSQL is started again and again: {left:?} live"));
             }
         }
-        // Where the cluster itself is broken there is nothing to report, but it is stopped.
+        // If the cluster is broken there is no state to report, but the stop has succeeded.
         let control = self.control().await.unwrap_or_default();
         Ok(Stopped {
             timeline: control.timeline,
@@ -91,7 +94,8 @@ impl Server {
         })
     }
 
-    /// The processes that are left once orphans were ended; one search where there are none. Blocks.
+    /// Kills any orphans and returns the remaining processes. Needs only one scan if there are no
+    /// processes. This call blocks.
     fn left_without_orphans(&self) -> Result<Presence, Problem> {
         if self.presence() == Ok(Presence::default()) {
             self.held.forget_ended();
@@ -101,8 +105,8 @@ impl Server {
         self.presence()
     }
 
-    /// Finds the postmaster, retrying for [`LOOK_MAX`] while the search fails; one that is held
-    /// needs no search.
+    /// Finds the postmaster, retrying for [`LOOK_MAX`] while the scan fails. No scan is needed if
+    /// the postmaster is already tracked.
     async fn look_until_seen(&self) -> Result<Option<Arc<Hold>>, Problem> {
         let begun = Instant::now();
         loop {
@@ -134,7 +138,7 @@ impl Server {
                 never = self.end_slow_cleanups() => match never {},
             };
             if !is_over {
-                // On a disk that hangs it cannot be read.
+                // Reading the control file blocks if the disk is hung.
                 let control = tokio::time::timeout(LEFT_MAX, self.control()).await;
                 let control = control.ok().and_then(Result::ok).unwrap_or_default();
                 return self.end_now(postmaster, time_to_end(&control, limit)).await;
@@ -145,9 +149,10 @@ impl Server {
     }
 
     async fn end_now(&self, postmaster: &Hold, limit: Duration) -> Result<StoppedBy, Problem> {
-        // A command that its archiver waits for would outlive it, and archive a file that holds something
-        // else by then. PostgreSQL ends it with its group, but `timeout` gives it one of its own; and the
-        // shell between the two ends at once, so that nothing shows any more whose command it was.
+        // Find the server's external commands first. A command that the archiver is waiting for
+        // would outlive the server and archive a file whose contents have changed. PostgreSQL kills
+        // the command's process group, but `timeout` creates a separate group. The intermediate
+        // shell exits immediately, after which the command can no longer be traced to this server.
         let begun = Instant::now();
         let looking = tokio::time::timeout((limit / 2).min(LEFT_MAX), commands(postmaster.pid));
         let commands = looking.await.unwrap_or_default();
@@ -172,8 +177,9 @@ impl Server {
         Ok(StoppedBy::Kill)
     }
 
-    /// The archive_command of the stopped server; `None`: it does not archive. An empty one, as beside
-    /// an archive_library or while archiving is paused, takes nothing, and WAL waits.
+    /// Returns the archive_command of the stopped server, or `None` if archiving is disabled. The
+    /// command is empty if an archive_library is used or archiving is paused. An empty command
+    /// archives nothing, and the WAL keeps waiting.
     pub async fn archive_command(&self) -> Result<Option<String>, Problem> {
         let mode = self.configured("archive_mode").await?;
         if mode != "on" && mode != "always" {
@@ -182,14 +188,15 @@ impl Server {
         self.configured("archive_command").await.map(Some)
     }
 
-    /// A setting as the configuration files of the stopped server have it.
+    /// Returns the value of a setting according to the configuration files of the stopped server.
     pub(crate) async fn configured(&self, name: &str) -> Result<String, Problem> {
         let program = self.tool("postgres").args(["-C", name, "-D"]).arg(&self.data_dir);
         let program = program.args(self.conf_argument());
         Ok(program.timeout(crate::postgres::TOOL_TIMEOUT).run().await?.stdout.trim().to_owned())
     }
 
-    /// Runs archive_command for one file of pg_wal, in the data directory, as PostgreSQL does.
+    /// Runs archive_command for a file in pg_wal, with the data directory as the working directory,
+    /// as PostgreSQL does.
     pub async fn archive(
         &self,
         command: &str,
@@ -199,7 +206,8 @@ impl Server {
         self.archive_from(command, &format!("pg_wal/{file}"), file, at_most).await
     }
 
-    /// As [`Server::archive`], for a file at `path`, relative to the data directory or absolute.
+    /// Like [`Server::archive`], for a file at `path`, which is absolute or relative to the data
+    /// directory.
     pub async fn archive_from(
         &self,
         command: &str,
@@ -212,7 +220,7 @@ impl Server {
             quoted.map_err(|error| error.to_string())
         };
         let place = quoted(&self.data_dir.display().to_string())?;
-        // PostgreSQL's own paths need no quotes, and so few commands have any.
+        // Few commands quote `%p`, because the paths that PostgreSQL passes need no quoting.
         let has_quotes = command.contains("\"%p\"") || command.contains("'%p'");
         let path = if has_quotes { path.to_owned() } else { quoted(path)? };
         let text = format!("cd {place} && {}", archive_words(command, &path, file));
@@ -224,19 +232,19 @@ impl Server {
             .map(|_| ())
     }
 
-    /// Resolves when the present postmaster ends, with its pid; immediately, with `None`, when none
-    /// is found.
+    /// Waits until the current postmaster exits and returns its PID. Returns `None` immediately if
+    /// no postmaster is found.
     pub async fn watch_postmaster(&self) -> Option<i32> {
         let hold = self.hold_postmaster().await.ok().flatten()?;
         hold.ended().await;
         Some(hold.pid)
     }
 
-    /// A hold on the live postmaster: the one that is held already, else the one that a search
-    /// finds.
+    /// Returns a handle of the running postmaster. Scans for the process unless it is already
+    /// tracked.
     ///
     /// # Errors
-    /// None is held, and it cannot be determined whether one runs.
+    /// Returns an error if no postmaster is tracked and the scan fails.
     pub async fn hold_postmaster(&self) -> Result<Option<Arc<Hold>>, Problem> {
         if let Some(hold) = self.held.alive() {
             return Ok(Some(hold));
@@ -244,7 +252,7 @@ impl Server {
         let Some(pid) = self.postmaster_pid().await? else { return Ok(None) };
         let held = Hold::open(pid).context(format_args!("could not hold process {pid}"))?;
         let Some(hold) = held else { return Ok(None) };
-        // Again, now that the pid cannot pass to another process unnoticed.
+        // Check again, now that the pidfd prevents unnoticed PID reuse.
         let server = self.clone();
         if blocking(move || server.presence()).await??.postmaster != Some(pid) {
             return Ok(None);
@@ -254,11 +262,11 @@ impl Server {
         Ok(Some(hold))
     }
 
-    /// True when no server runs here, or only a standby that was not ordered to leave recovery, by
-    /// the signal file in its working directory.
+    /// Returns true if no server is running here, or only a standby that has not been asked to
+    /// promote. A standby is recognized by the signal file in its working directory.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub async fn cannot_write(&self) -> Result<bool, Problem> {
         self.hold_postmaster().await?;
         let server = self.clone();
@@ -274,14 +282,14 @@ impl Server {
         .await?
     }
 
-    /// Pid of the live postmaster; `None`: none runs.
+    /// Returns the PID of the running postmaster, if any.
     pub async fn postmaster_pid(&self) -> Result<Option<i32>, Problem> {
         let server = self.clone();
         Ok(blocking(move || server.presence()).await??.postmaster)
     }
 
-    /// Ends programs that an earlier life of the daemon left behind, with their groups; returns
-    /// their number. Call it before anything changes the data directory.
+    /// Kills the commands that an earlier run of the daemon left behind, including their process
+    /// groups, and returns their number. Call it before anything modifies the data directory.
     pub async fn kill_leftovers(&self) -> Result<usize, Problem> {
         let mark = self.state_dir.display().to_string();
         let life = procfs::this_life();
@@ -290,7 +298,8 @@ impl Server {
     }
 }
 
-/// The programs that this postmaster's processes run, held; none where that cannot be seen.
+/// Returns handles of the external commands that this postmaster's processes are running. The
+/// result is empty if the scan fails.
 async fn commands(postmaster: i32) -> Vec<Hold> {
     let find = move || {
         let mut family = procfs::family(postmaster)?;
@@ -301,12 +310,13 @@ async fn commands(postmaster: i32) -> Vec<Hold> {
     found.into_iter().filter_map(|pid| Hold::open(pid).ok().flatten()).collect()
 }
 
-/// Time for an immediate shutdown after a fast one that took too long: no client can write meanwhile.
+/// Returns the timeout for the immediate shutdown that follows a slow fast shutdown. No client can
+/// write during this time.
 fn time_to_end(control: &Control, limit: Duration) -> Duration {
     if control.clean() { limit.min(LEFT_MAX) } else { limit }
 }
 
-/// Signals the postmaster; one that has ended already is no error.
+/// Signals the postmaster. It is not an error if the process has already exited.
 fn signal(hold: &Hold, signal: Signal) -> Result<(), Problem> {
     match hold.signal(signal) {
         Err(error) if error.raw_os_error() != Some(libc::ESRCH) => {

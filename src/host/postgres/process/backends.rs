@@ -1,8 +1,10 @@
-//! PostgreSQL's processes that work in a data directory, also after it was renamed or unmounted.
+//! Finds the PostgreSQL processes that use a data directory, even after it has been renamed or
+//! unmounted.
 //!
-//! The postmaster changes into its data directory, and everything it forks stays there. A path says
-//! too little: a directory can be renamed, and its file system taken off the tree, under a server
-//! that goes on writing. So a working directory counts by its path *or* by the file that it is.
+//! The postmaster changes to its data directory, and all of its children inherit that working
+//! directory. Comparing paths is not enough, because the directory can be renamed or its file
+//! system detached while the server keeps writing. A working directory therefore matches by path
+//! *or* by device and inode.
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::os::fd::AsFd;
@@ -16,7 +18,7 @@ use crate::os::procfs::{looked, pids, read};
 use surus_pure::config::is_server_name;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The kernel appends this to the path of a directory that was removed.
+/// Suffix that the kernel appends to the path of a removed directory.
 const DELETED: &str = " (deleted)";
 
 /// Identity of a directory, independent of its name: device and inode.
@@ -27,42 +29,44 @@ pub struct DirId {
 }
 
 impl DirId {
-    /// Identity of `name` below an open directory, from the kernel's cache without asking a file
-    /// server; no allocation, no file descriptor.
+    /// Returns the identity of `name` relative to an open directory. Uses the kernel's cache
+    /// without contacting a file server, and needs no allocation or file descriptor.
     ///
     /// # Errors
-    /// The kernel's.
+    /// Returns the error of the system call.
     pub fn at(dir: impl AsFd, name: &std::ffi::CStr) -> rustix::io::Result<DirId> {
         let found = statx(dir, name, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
         Ok(DirId { device: (found.stx_dev_major, found.stx_dev_minor), inode: found.stx_ino })
     }
 
-    /// Identity of the working directory of a process; `None` when the process ended, or works at
-    /// `/` as a server does before it changes to its data directory.
+    /// Returns the identity of a process's working directory. Returns `None` if the process has
+    /// exited or its working directory is `/`, as it is for a server that has not yet changed to
+    /// its data directory.
     ///
     /// # Errors
-    /// It could not be read.
+    /// Returns an error if the working directory cannot be read.
     pub fn of_process(pid: i32) -> Result<Option<DirId>, Problem> {
         let root = DirId::of(Path::new("/")).context("could not see /")?;
         let found = looked(pid, "cwd", DirId::of(Path::new(&format!("/proc/{pid}/cwd"))))?;
         Ok(found.filter(|found| *found != root))
     }
 
-    /// Identity of the directory at a path, links followed.
+    /// Returns the identity of the directory at `path`, following symlinks.
     ///
     /// # Errors
-    /// The kernel's.
+    /// Returns the error of the system call.
     pub fn of(path: &Path) -> io::Result<DirId> {
         Ok(DirId::at(CWD, &CString::new(path.as_os_str().as_bytes())?)?)
     }
 }
 
-/// A process of PostgreSQL's server program that lives in a data directory.
+/// A `postgres` process whose working directory is a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inhabitant {
-    /// Process id.
+    /// Process ID.
     pub pid: i32,
-    /// A child of a postmaster (its title says what it does), or a server of one session, not a postmaster.
+    /// Whether this is a child of a postmaster (recognized by its title) or a single-user server,
+    /// as opposed to a postmaster.
     pub backend: bool,
     /// Process title (/proc/PID/cmdline).
     pub title: String,
@@ -74,19 +78,20 @@ impl Inhabitant {
         Inhabitant { pid, backend, title }
     }
 
-    /// True for `postgres --single`, which has no postmaster: the crash recovery before pg_rewind, a step of initdb,
-    /// or an operator's session. No client reaches it.
+    /// Returns true for `postgres --single`, which has no postmaster and accepts no clients. It may
+    /// be the crash recovery before pg_rewind, a step of initdb, or an operator's session.
     pub fn is_alone(&self) -> bool {
         is_alone(&self.title)
     }
 }
 
-/// PostgreSQL knows these words in the first place only.
+/// Returns true for a single-user or bootstrap command line. PostgreSQL recognizes these options
+/// only as the first argument.
 fn is_alone(title: &str) -> bool {
     matches!(title.split('\0').nth(1), Some("--single" | "--boot"))
 }
 
-/// The working directories that count: the one at the configured path, and those held.
+/// Matches the working directories of a server: the configured path and the tracked directories.
 #[derive(Clone, Debug)]
 pub struct Place {
     path: PathBuf,
@@ -94,18 +99,19 @@ pub struct Place {
 }
 
 impl Place {
-    /// Counts the directory at the path, and `also`: one that was once there.
+    /// Matches the directory at `data_dir`, and also the directory `also`, which was at that path
+    /// earlier.
     ///
     /// # Errors
-    /// The path cannot be resolved; an absent directory is no error.
+    /// Returns an error if the path cannot be resolved. A missing directory is not an error.
     pub fn new(data_dir: &Path, also: Option<DirId>) -> Result<Place, Problem> {
         Ok(Place { path: real_path(data_dir)?, dirs: also.into_iter().collect() })
     }
 
-    /// Every process of PostgreSQL's server program that works here. Blocks.
+    /// Returns all `postgres` processes whose working directory matches. This call blocks.
     ///
     /// # Errors
-    /// A process could not be read: it may be one of them.
+    /// Returns an error if a process could not be inspected, because it might be a match.
     pub fn inhabitants(&self) -> Result<Vec<Inhabitant>, Problem> {
         let mut found = Vec::new();
         for pid in pids()? {
@@ -117,10 +123,10 @@ impl Place {
         Ok(found)
     }
 
-    /// True when the process is alive, is PostgreSQL, and works here.
+    /// Returns true if the process is alive, is PostgreSQL, and has a matching working directory.
     ///
     /// # Errors
-    /// Where that cannot be seen.
+    /// Returns an error if the process cannot be inspected.
     pub fn holds(&self, pid: i32) -> Result<bool, Problem> {
         if !is_server(pid)? {
             return Ok(false);
@@ -134,19 +140,20 @@ impl Place {
     }
 }
 
-/// True when the process runs PostgreSQL's server program, by its name.
+/// Returns true if the process name is that of the PostgreSQL server.
 ///
 /// # Errors
-/// Where that cannot be seen.
+/// Returns an error if the process cannot be inspected.
 pub fn is_server(pid: i32) -> Result<bool, Problem> {
     let name = read(pid, "comm")?.unwrap_or_default();
     Ok(is_server_name(name.trim_ascii_end()))
 }
 
-/// The directories in which PostgreSQL's server programs work on this host. Blocks.
+/// Returns the working directories of all PostgreSQL server processes on this host. This call
+/// blocks.
 ///
 /// # Errors
-/// A process could not be read: it may be one of them.
+/// Returns an error if a process could not be inspected, because it might be a server.
 pub(crate) fn servers() -> Result<BTreeSet<PathBuf>, Problem> {
     let mut found = BTreeSet::new();
     for pid in pids()? {
@@ -157,20 +164,20 @@ pub(crate) fn servers() -> Result<BTreeSet<PathBuf>, Problem> {
     Ok(found)
 }
 
-/// True unless the process has ended; a zombie counts as ended.
+/// Returns true unless the process has exited. A zombie is treated as exited.
 ///
 /// # Errors
-/// Where that cannot be seen.
+/// Returns an error if the process cannot be inspected.
 pub fn is_working(pid: i32) -> Result<bool, Problem> {
     Ok(working_directory(pid)?.is_some())
 }
 
-/// Working directory of a process; `None` for zombies, which have none.
+/// Returns the working directory of a process, or `None` for a zombie, which has none.
 fn working_directory(pid: i32) -> Result<Option<PathBuf>, Problem> {
     looked(pid, "cwd", fs::read_link(format!("/proc/{pid}/cwd")))
 }
 
-/// The path without symbolic links, also where its last directories are absent.
+/// Resolves the symlinks in `path`, even if its last components do not exist.
 pub(crate) fn real_path(path: &Path) -> Result<PathBuf, Problem> {
     match (fs::canonicalize(path), path.parent(), path.file_name()) {
         (Ok(real), ..) => Ok(real),
@@ -206,7 +213,7 @@ mod tests {
         assert!(is_backend("postgres --boot -F") && is_backend("postgres: checkpointer"));
     }
 
-    /// It goes on writing to files that have no name any more.
+    /// Such a server keeps writing to files that have been unlinked.
     #[test]
     fn a_server_in_a_removed_directory_lives_there() {
         let home = tempfile::tempdir().expect("a directory");
@@ -219,7 +226,8 @@ mod tests {
         assert_eq!((before, elsewhere, after), (Ok(true), Ok(false), Ok(true)));
     }
 
-    /// There a server works before it changes to its data directory, and many another program.
+    /// `/` is the working directory of a server before it changes to its data directory, and of
+    /// many other programs.
     #[test]
     fn a_process_at_the_root_lives_nowhere() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -235,7 +243,7 @@ mod tests {
         assert!(Place::new(&dir.path().join("not/yet/there"), None).is_ok());
     }
 
-    /// A server that is not seen is started a second time.
+    /// A server that is not detected would be started a second time.
     #[test]
     fn a_server_is_known_by_each_of_its_names() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -245,7 +253,7 @@ mod tests {
             let mut shell = std::process::Command::new(program);
             shell.args(["-c", "echo; read line"]).stdin(Stdio::piped()).stdout(Stdio::piped());
             let mut shell = shell.spawn().expect("it runs");
-            // Until it says something the kernel may show another name.
+            // The kernel may report a different name until the process has produced output.
             shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it begins");
             let seen = is_server(shell.id().cast_signed());
             shell.wait().expect("it ends with its input");

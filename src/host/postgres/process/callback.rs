@@ -1,8 +1,9 @@
-//! Callbacks: the operator's scripts, started and never waited for.
+//! Runs the operator's callback scripts without waiting for them.
 //!
-//! One runs at a time: a newer one kills the older one with everything it started, and `on_reload`
-//! has a lane of its own, as in Patroni. Where the operator prefers it, all of them wait for each
-//! other instead. How one ends is only logged, and shown in the dump; what it left in the background lives on.
+//! Only one callback runs at a time: a newer callback kills the older one and its child processes.
+//! As in Patroni, `on_reload` runs independently of the other callbacks. The operator can choose to
+//! queue all callbacks instead. The result of a callback is only logged and shown in the dump.
+//! Background processes that a finished callback started keep running.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -16,10 +17,10 @@ use super::command::{Program, quoted};
 use crate::os::account::Account;
 use crate::os::clock;
 
-/// Time after which the log names a callback that others have to wait for.
+/// Time after which a warning is logged for a callback that blocks the queue.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Occasion of a callback; its text is the first argument of the script.
+/// The event that triggers a callback. Its name is the script's first argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     OnStart,
@@ -41,25 +42,26 @@ impl Action {
     }
 }
 
-/// One callback: its occasion, the operator's command, and what the script is told.
+/// A callback invocation: the event, the operator's command, and the values passed to the script.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
     pub action: Action,
-    /// Its words; action, role and scope are added.
+    /// The command line, to which action, role and scope are appended.
     pub command: &'a str,
-    /// The role of PostgreSQL, in Patroni's words.
+    /// The role of PostgreSQL, as Patroni names it.
     pub role: &'a str,
     /// Name of the cluster.
     pub scope: &'a str,
-    /// Number of the newest lease, for `SURUS_EPOCH`: a script can tell that it comes late.
+    /// Epoch of the latest lease, passed as `SURUS_EPOCH` so that a script can detect that it runs
+    /// late.
     pub epoch: u64,
-    /// Name of the leader, for `SURUS_LEADER`; empty: there is none.
+    /// Name of the leader, passed as `SURUS_LEADER`. Empty if there is no leader.
     pub leader: &'a str,
-    /// It waits for those before it; else it ends the one that runs.
+    /// Whether the callback waits for earlier callbacks instead of killing the running one.
     pub waits: bool,
 }
 
-/// Runs callbacks; running ones are killed when this is dropped.
+/// Runs callbacks. Dropping this value kills any running callback.
 pub struct Callbacks {
     state_dir: PathBuf,
     run_as: Option<Account>,
@@ -67,29 +69,29 @@ pub struct Callbacks {
     reloading: Option<JoinHandle<()>>,
     queue: Arc<Mutex<Queue>>,
     ends: Ends,
-    /// [`PATIENCE`], or less in a test.
+    /// [`PATIENCE`], or a shorter time in tests.
     patience: Duration,
 }
 
-/// The last end of each kind of callback.
+/// The most recent result of each kind of callback.
 type Ends = Arc<Mutex<BTreeMap<&'static str, Ended>>>;
 
-/// The end of a callback, for the dump: without its output, which may tell a secret.
+/// The result of a callback, for the dump. The output is omitted because it may contain secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ended {
-    /// Wall clock, ISO 8601.
+    /// Wall-clock time in ISO 8601 format.
     pub at: String,
-    /// Its exit code; `None`: it could not be run.
+    /// Exit code, or `None` if the command could not be run.
     pub code: Option<i32>,
-    /// Its duration in ms.
+    /// Duration in ms.
     pub took_ms: u64,
 }
 
-/// Callbacks that wait for their turn, at most one of each kind.
+/// Queued callbacks, at most one of each kind.
 #[derive(Default)]
 struct Queue {
     waiting: Vec<(Action, Program)>,
-    /// A task takes them one by one.
+    /// Whether a task is draining the queue.
     is_served: bool,
 }
 
@@ -99,15 +101,16 @@ impl Callbacks {
         Callbacks { state_dir, run_as, running, reloading, queue, ends, patience: PATIENCE }
     }
 
-    /// The last end of each kind, by its text. One that a newer one has ended is not among them.
+    /// Returns the most recent result of each kind of callback, keyed by action name. Callbacks
+    /// that were killed by a newer one are not included.
     pub fn ends(&self) -> BTreeMap<&'static str, Ended> {
         lock(&self.ends).clone()
     }
 
-    /// Starts the command, or has it wait for its turn; returns at once. Call on a reactor thread
-    /// that lives as long as the daemon.
+    /// Starts or queues the command and returns immediately. Call it on a reactor thread that lives
+    /// as long as the daemon.
     pub fn call(&mut self, call: &Call) {
-        // Scripts get a promotion in progress as a primary.
+        // A promotion in progress is reported to scripts as the primary role.
         let role = if call.role == "promoted" { "primary" } else { call.role };
         let program = Program::from_words(call.command, &self.state_dir, self.run_as.as_ref());
         match program {
@@ -127,7 +130,8 @@ impl Callbacks {
         }
     }
 
-    /// The tasks of the callbacks that run or wait for their turn; a later call no longer ends them.
+    /// Takes the tasks of the running and queued callbacks, so that later calls no longer kill
+    /// them.
     pub fn take_running(&mut self) -> Vec<JoinHandle<()>> {
         self.running.take().into_iter().chain(self.reloading.take()).collect()
     }
@@ -137,21 +141,23 @@ impl Callbacks {
         let on_reload = action == Action::OnReload;
         let lane = if on_reload { &mut self.reloading } else { &mut self.running };
         let older = lane.take();
-        // At once: it might take one that waits from now on, and end with it.
+        // Abort immediately. Otherwise the old task could dequeue a newly queued callback, which
+        // would then be killed with it.
         if let Some(older) = &older {
             older.abort();
         }
         let ends = self.ends.clone();
         *lane = Some(tokio::spawn(async move {
             if let Some(older) = older {
-                // Its group is dead when this returns.
+                // The old process group has been killed when this returns.
                 let _ = older.await;
             }
             run(action, program, &ends).await;
         }));
     }
 
-    /// One of the same kind that still waits is out of date.
+    /// Queues a callback, replacing a queued callback of the same kind because that one is
+    /// obsolete.
     fn enqueue(&mut self, action: Action, program: Program) {
         let mut queue = lock(&self.queue);
         queue.waiting.retain(|(other, _)| *other != action);
@@ -191,7 +197,7 @@ impl Drop for Callbacks {
     }
 }
 
-/// Runs a callback for whose end later ones wait; one that takes long is told of once.
+/// Runs a callback that later callbacks wait for, and logs one warning if it takes long.
 async fn run_in_turn(action: Action, program: Program, patience: Duration, ends: &Ends) {
     let mut running = pin!(run(action, program, ends));
     if tokio::time::timeout(patience, running.as_mut()).await.is_err() {
@@ -229,7 +235,7 @@ async fn run(action: Action, program: Program, ends: &Ends) {
 mod tests {
     use super::*;
 
-    /// The address of the leader is not moved, and the log has to say why.
+    /// The leader's address is not moved while the queue is blocked, and the log must explain why.
     #[tokio::test]
     async fn a_callback_that_holds_up_later_ones_is_named_once() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -253,7 +259,8 @@ mod tests {
         assert!(told.contains("moved #3 on_stop replica demo"), "{told}");
     }
 
-    /// The mode can be changed at any time: what is out of date does not run, and all later ones do.
+    /// The mode can change at any time. Obsolete callbacks must not run, and all later callbacks
+    /// must run.
     #[tokio::test]
     async fn a_callback_that_ends_others_ends_those_that_wait() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,10 @@
-//! Running a program so that it cannot outlive its operation.
+//! Runs external commands so that they cannot outlive their operation.
 //!
-//! Each runs in its own process group with a mark in its environment, dies when the daemon dies
-//! (PDEATHSIG) and when the future that runs it is dropped. The rest of its group is killed when it
-//! ends. PDEATHSIG follows the *thread* that starts the program: run this on a reactor thread that
+//! Each command runs in a separate process group and is tagged through its environment. It is
+//! killed when the daemon dies (PDEATHSIG) or when the future that runs it is dropped. When the
+//! command exits, the rest of its process group is killed.
+//!
+//! PDEATHSIG is tied to the *thread* that starts the command. Run commands on a reactor thread that
 //! lives as long as the daemon, never inside `spawn_blocking`.
 mod group;
 mod output;
@@ -29,23 +31,26 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use output::{OnLine, Output, Stream, TAIL_LINES, quoted};
 
-/// A program that is about to run. Pass secrets by files or `env`, never by `args`.
+/// An external command that has not been started yet. Pass secrets through files or `env`, never
+/// through `args`.
 #[derive(Clone, Debug)]
 pub struct Program {
     argv: Vec<OsString>,
     env: Vec<(String, String)>,
     run_as: Option<Account>,
     timeout: Option<Duration>,
-    /// State directory, by which leftovers are recognised; `None`: what it starts may live on.
+    /// State directory, used as the tag that identifies orphaned processes. If `None`, background
+    /// processes may outlive the command.
     mark: Option<String>,
     secret: Option<Arc<OwnedFd>>,
-    /// By it the program sees its own uid as another one; `None`: as it is.
+    /// User namespace mapping under which the command sees a different uid, or `None` for no
+    /// mapping.
     uid_map: Option<String>,
 }
 
 impl Program {
-    /// A program without arguments. `mark` is the state directory, by which leftovers are
-    /// recognised after a crash.
+    /// Creates a command without arguments. `mark` is the state directory, which identifies
+    /// orphaned processes after a crash.
     pub fn new(program: impl Into<OsString>, mark: &Path, run_as: Option<&Account>) -> Program {
         Program {
             argv: vec![program.into()],
@@ -58,7 +63,8 @@ impl Program {
         }
     }
 
-    /// The words of a shell-like command line, without a shell.
+    /// Creates a command by splitting a command line with shell quoting rules, without running a
+    /// shell.
     pub fn from_words(
         command: &str,
         mark: &Path,
@@ -88,7 +94,8 @@ impl Program {
         self
     }
 
-    /// Adds `--name=FILE`, where FILE holds `secret` in memory that only this program can open.
+    /// Adds `--name=FILE`, where FILE is an in-memory file that contains `secret` and that only
+    /// this command can open.
     pub fn secret_arg(self, name: &str, secret: &str) -> Result<Program, Problem> {
         let fd = in_memory(secret).context(format_args!("no memory for --{name}"))?;
         let mut program = self.arg(format!("--{name}=/proc/self/fd/{}", fd.as_raw_fd()));
@@ -96,15 +103,15 @@ impl Program {
         Ok(program)
     }
 
-    /// Leaves alone what it started in the background, once it has ended by itself: that is no
-    /// part of its work. It still dies with it when the program is ended before.
+    /// Lets background processes keep running after the command has exited on its own. They are
+    /// still killed if the command itself is killed.
     pub fn leaves_background(mut self) -> Program {
         self.mark = None;
         self
     }
 
-    /// Gives it a name for its account where that has none and the kernel allows it. Root's programs run as an account
-    /// that has one.
+    /// Maps a uid without a user name to a named user, if the kernel allows it. This is unnecessary
+    /// if the daemon runs as root, because commands then run as a named user.
     pub fn with_account_name(mut self) -> Program {
         self.uid_map = if self.run_as.is_none() { passwd_entry::uid_map() } else { None };
         self
@@ -115,7 +122,8 @@ impl Program {
         self
     }
 
-    /// The program's path, if no executable is there; a name without a slash is searched in PATH.
+    /// Returns the program's path if no executable exists there. A name without a slash is searched
+    /// for in PATH.
     pub fn missing(&self) -> Option<String> {
         use std::os::unix::fs::PermissionsExt;
         let runs = |path: &Path| {
@@ -132,24 +140,25 @@ impl Program {
         (!found).then(|| self.shown())
     }
 
-    /// The program's own name, for messages.
+    /// Returns the program's file name, for use in messages.
     pub fn name(&self) -> String {
         let name = Path::new(&self.argv[0]).file_name();
         name.map_or_else(|| "program".into(), |name| name.to_string_lossy().into_owned())
     }
 
-    /// Runs to the end; a non-zero exit is an error with the last lines of output.
+    /// Runs the command to completion. A non-zero exit code is an error that includes the last
+    /// lines of output.
     pub async fn run(self) -> Result<Output, Problem> {
         self.run_with(&mut |_, _| true).await
     }
 
-    /// As [`Program::run`], with `on_line` called for every line as it arrives.
+    /// Like [`Program::run`], but calls `on_line` for every line as it arrives.
     pub async fn run_with(self, on_line: OnLine<'_>) -> Result<Output, Problem> {
         let name = self.name();
         self.run_any(on_line).await?.successful(&name)
     }
 
-    /// As [`Program::run_with`], but a non-zero exit code is no error.
+    /// Like [`Program::run_with`], but a non-zero exit code is not an error.
     pub async fn run_any(self, on_line: OnLine<'_>) -> Result<Output, Problem> {
         let (name, timeout) = (self.name(), self.timeout);
         let mut child =
@@ -187,8 +196,9 @@ impl Program {
             .process_group(0)
             .kill_on_drop(true);
         clean_environment(command.as_std_mut(), self.run_as.as_ref());
-        // Secrets are found in its output by English labels, as libpq's `DETAIL`. The locale stays: a cluster that a
-        // script creates has the daemon's.
+        // Request English messages, because secrets in the output are detected by English labels
+        // such as libpq's `DETAIL`. The locale is kept, so that a cluster created by a script
+        // inherits the daemon's locale.
         command.env("LANGUAGE", "en");
         if self.env.iter().any(|(name, _)| name == "PGPASSFILE") {
             without_other_logins(command.as_std_mut());
@@ -208,7 +218,7 @@ impl Program {
                 if let Some(uid_map) = &uid_map {
                     passwd_entry::enter(uid_map);
                 }
-                // After the change of identity, which would clear it.
+                // Set this after changing the user ID, which would clear it.
                 rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
                 if let Some(fd) = &secret {
                     rustix::io::fcntl_setfd(fd, rustix::io::FdFlags::empty())?;

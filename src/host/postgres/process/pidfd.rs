@@ -1,8 +1,8 @@
-//! The postmaster of this node, held by a pidfd from its start, or from the first inspection, on.
+//! Tracks this node's postmaster through a pidfd, from its start or from the first inspection.
 //!
-//! A process that is held has ended only when the kernel says so: no change of its directory, of
-//! /proc or of our own descriptors can make it seem absent. A note beside the log names it to the
-//! next life of the daemon.
+//! A tracked process is considered to have exited only when the kernel reports it. No change to its
+//! directory, to /proc or to the daemon's file descriptors can make it appear absent. A file in the
+//! state directory identifies the process to the next run of the daemon.
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -22,22 +22,23 @@ use crate::os::private_file;
 use crate::os::procfs::{blocking, identity, is_gone, parent};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Pause between two polls where the reactor reports nothing.
+/// Polling interval that is used if the reactor cannot report the exit.
 const STEP: Duration = Duration::from_millis(20);
 
-/// A hold on one process that cannot slip to another when its pid is used again.
+/// A pidfd handle that always refers to the same process, even if its PID is reused.
 #[derive(Debug)]
 pub struct Hold {
-    /// Process id; after the end of the process it may belong to another one.
+    /// Process ID. It may be reused after the process exits.
     pub pid: i32,
     fd: AsyncFd<OwnedFd>,
 }
 
 impl Hold {
-    /// Holds a process; `None` when there is no such process. Needs a running tokio reactor.
+    /// Opens a handle, or returns `None` if the process does not exist. Requires a running tokio
+    /// reactor.
     ///
     /// # Errors
-    /// Any other failure: the process may exist.
+    /// Returns an error on any other failure, in which case the process may exist.
     pub fn open(pid: i32) -> io::Result<Option<Hold>> {
         let Some(target) = Pid::from_raw(pid) else { return Ok(None) };
         match rustix::process::pidfd_open(target, PidfdFlags::NONBLOCK) {
@@ -49,23 +50,24 @@ impl Hold {
         }
     }
 
-    /// Holds the process `pid` by its pidfd `fd`.
+    /// Creates a handle for the process `pid` from its pidfd `fd`.
     ///
     /// # Errors
-    /// The reactor's.
+    /// Returns an error if the descriptor cannot be registered with the reactor.
     pub fn of(pid: i32, fd: OwnedFd) -> io::Result<Hold> {
         // SAFETY: the descriptor is owned by the AsyncFd from here on and closed only with it.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE)? };
         Ok(Hold { pid, fd })
     }
 
-    /// Holds a process that this one has started; `None`: it has ended, or its pid is another's by now.
+    /// Opens a handle for a child of this process. Returns `None` if the child has exited or its
+    /// PID has been reused.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn child(&self, pid: i32) -> Result<Option<Hold>, Problem> {
         let held = Hold::open(pid).context(format_args!("could not hold process {pid}"))?;
-        // Only now: from here on the pid cannot pass to another process unnoticed.
+        // Check the parent after opening the pidfd, so that PID reuse cannot go unnoticed.
         Ok(if parent(pid)? == Some(self.pid) { held } else { None })
     }
 
@@ -73,17 +75,17 @@ impl Hold {
         Ok(rustix::process::pidfd_send_signal(self.fd.get_ref(), signal)?)
     }
 
-    /// True once the process has ended. Needs no new file descriptor; a failed poll counts as not
-    /// ended.
+    /// Returns true if the process has exited. Needs no new file descriptor. If the poll fails, the
+    /// process is treated as running.
     pub fn is_ended(&self) -> bool {
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
         let mut polled = [PollFd::new(self.fd.get_ref(), PollFlags::IN)];
         poll(&mut polled, Some(&now)).is_ok_and(|ready| ready > 0)
     }
 
-    /// Resolves as soon as the process has ended.
+    /// Waits until the process has exited.
     pub async fn ended(&self) {
-        // An error says that the reactor ends, not the process.
+        // An error means that the reactor is shutting down, not that the process has exited.
         if self.fd.readable().await.is_ok() {
             return;
         }
@@ -92,48 +94,49 @@ impl Hold {
         }
     }
 
-    /// True when the process ended within `limit`.
+    /// Returns true if the process exits within `limit`.
     pub async fn ended_within(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.ended()).await.is_ok()
     }
 }
 
-/// A postmaster, and the directory that it works in.
+/// A postmaster and its working directory.
 #[derive(Clone, Debug)]
 struct Known {
     hold: Arc<Hold>,
     dir: Option<DirId>,
 }
 
-/// The hold that all copies of one [`Server`](super::Server) share.
+/// The postmaster handle and related state, shared by all clones of a [`Server`](super::Server).
 #[derive(Clone, Debug, Default)]
 pub struct Held {
     known: Arc<watch::Sender<Option<Known>>>,
     home: Option<PathBuf>,
-    /// Held while a thread changes the data directory.
+    /// Lock that is held while a thread modifies the data directory.
     changing: Arc<tokio::sync::Mutex<()>>,
-    /// The file by which this daemon has locked the data directory.
+    /// The file through which this daemon has locked the data directory.
     lock: Arc<OnceLock<File>>,
-    /// Configuration files that were begun, and the newest that were written, by their numbers.
+    /// Generation numbers of the configuration files: the latest allocated and the latest written.
     files: Arc<(AtomicU64, AtomicU64)>,
-    /// This life of the daemon has marked the data directory as unfinished.
+    /// Whether this run of the daemon has marked the data directory as unfinished.
     marked: Arc<AtomicBool>,
 }
 
-/// File that names the postmaster to the next life of the daemon.
+/// State file that identifies the postmaster to the next run of the daemon.
 const NOTE: &str = "postmaster.held";
-/// File that names the postmaster that was ordered to leave recovery.
+/// State file that identifies the postmaster that was asked to promote.
 const PROMOTED: &str = "postmaster.promoted";
 
 impl Held {
-    /// Notes the postmaster in `home`, where the next life of the daemon finds it. The directory
-    /// belongs to the daemon's account, not to PostgreSQL's.
+    /// Returns an instance that records the postmaster in `state_dir` for the next run of the
+    /// daemon. That directory is owned by the daemon's OS user, not by PostgreSQL's.
     pub fn noted_in(home: &Path) -> Held {
         Held { home: Some(home.to_owned()), ..Held::default() }
     }
 
-    /// Runs `work`, which changes the data directory, off the reactor and after every earlier one has
-    /// ended: the thread of a cancelled operation goes on, and must not meet its successor's.
+    /// Runs `work`, which modifies the data directory, on a blocking thread after all earlier calls
+    /// have finished. The thread of a canceled operation keeps running and must not overlap with
+    /// that of its successor.
     pub async fn changing<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -143,42 +146,45 @@ impl Held {
         Ok(done)
     }
 
-    /// Keeps the locked file open for as long as a copy of this value exists.
+    /// Keeps the locked file open for as long as a clone of this value exists.
     pub(crate) fn keep_lock(&self, locked: File) {
         self.lock.set(locked).ok();
     }
 
-    /// Notes that the data directory is marked as unfinished.
+    /// Records that this daemon has marked the data directory as unfinished.
     pub(crate) fn note_mark(&self) {
         self.marked.store(true, Ordering::SeqCst);
     }
 
-    /// True when this life of the daemon has marked it: what lies there is its own work.
+    /// Returns true if this run of the daemon has marked the data directory, and therefore created
+    /// its contents.
     pub(crate) fn has_marked(&self) -> bool {
         self.marked.load(Ordering::SeqCst)
     }
 
-    /// The number for configuration files whose texts are put together from now on.
+    /// Allocates a generation number. Call it before assembling the contents of the configuration
+    /// files.
     pub fn begin_files(&self) -> u64 {
         self.files.0.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// True when files were written that were begun after these; 0 is without a number, and never old.
+    /// Returns true if configuration files of a later generation than `number` have been written.
+    /// The number 0 means no generation and is never obsolete.
     pub fn has_newer_files(&self, number: u64) -> bool {
         number != 0 && number < self.files.1.load(Ordering::SeqCst)
     }
 
-    /// Notes that files of this number are being written.
+    /// Records that the configuration files of generation `number` are being written.
     pub fn note_files(&self, number: u64) {
         self.files.1.fetch_max(number, Ordering::SeqCst);
     }
 
-    /// Directory of the notes about processes; `None`: none are kept.
+    /// Returns the directory of the process state files, or `None` if none are kept.
     pub fn home(&self) -> Option<&Path> {
         self.home.as_deref()
     }
 
-    /// Holds this postmaster from now on, in place of any earlier one.
+    /// Starts tracking this postmaster, replacing any earlier one.
     pub fn set(&self, hold: Arc<Hold>) {
         let pid = hold.pid;
         self.known.send_replace(Some(Known { hold, dir: None }));
@@ -188,33 +194,34 @@ impl Held {
         }
     }
 
-    /// The postmaster that is held, while it lives.
+    /// Returns the tracked postmaster if it is still running.
     pub fn alive(&self) -> Option<Arc<Hold>> {
         let known = self.known.borrow();
         known.as_ref().map(|known| known.hold.clone()).filter(|hold| !hold.is_ended())
     }
 
-    /// The directory of the postmaster that was held last; its children stay there after its end.
+    /// Returns the working directory of the most recently tracked postmaster. Its children remain
+    /// there after it exits.
     pub fn dir(&self) -> Option<DirId> {
         self.note_dir();
         self.known.borrow().as_ref().and_then(|known| known.dir)
     }
 
-    /// Resolves when another postmaster is held.
+    /// Waits until a different postmaster is tracked.
     pub async fn changed(&self) {
         self.known.subscribe().changed().await.ok();
     }
 
-    /// Forgets a postmaster that has ended. Call it after a complete search that found none of its
-    /// children.
+    /// Stops tracking a postmaster that has exited. Call it after a complete process scan has found
+    /// none of its children.
     pub fn forget_ended(&self) {
         let is_over =
             |known: &mut Option<Known>| known.take_if(|known| known.hold.is_ended()).is_some();
         self.known.send_if_modified(is_over);
     }
 
-    /// Notes the directory that the postmaster works in now; one that has just started is not there
-    /// yet.
+    /// Records the postmaster's current working directory. A postmaster that has just started has
+    /// not changed to its data directory yet.
     fn note_dir(&self) {
         let Some(hold) = self.alive() else { return };
         let Ok(Some(dir)) = DirId::of_process(hold.pid) else { return };
@@ -226,11 +233,11 @@ impl Held {
         });
     }
 
-    /// The process that an earlier life of the daemon held, if it still runs and is PostgreSQL.
-    /// Blocks.
+    /// Returns the PID that an earlier run of the daemon recorded, if that process is still running
+    /// and is PostgreSQL. This call blocks.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn noted(&self) -> Result<Option<i32>, Problem> {
         let Some(home) = &self.home else { return Ok(None) };
         let note = home.join(NOTE);
@@ -258,20 +265,21 @@ impl Held {
             .context(format_args!("could not write {}", note.display()))
     }
 
-    /// Notes that the postmaster `pid` is about to be ordered to leave recovery. Blocks.
+    /// Records that the postmaster `pid` is about to be asked to promote. This call blocks.
     ///
     /// # Errors
-    /// The note cannot be written: the order must not be given.
+    /// Returns an error if the state file cannot be written. The promotion must then not be
+    /// requested.
     pub fn note_promotion(&self, pid: i32) -> Result<(), Problem> {
         self.note(PROMOTED, pid)
     }
 
-    /// True when the postmaster `pid` was ordered to leave recovery, in this life of the daemon or
-    /// an earlier one: from then on it may accept writes at any moment, whatever its signal files
-    /// say. Blocks.
+    /// Returns true if this or an earlier run of the daemon asked the postmaster `pid` to promote.
+    /// From then on it may accept writes at any moment, regardless of its signal files. This call
+    /// blocks.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub fn is_promoted(&self, pid: i32) -> Result<bool, Problem> {
         let Some(home) = &self.home else { return Ok(false) };
         let note = home.join(PROMOTED);

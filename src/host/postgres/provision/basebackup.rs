@@ -1,4 +1,4 @@
-//! Filling the data directory with a copy, and checking the result.
+//! Populates the data directory with a base backup or a replica method, and verifies the result.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -17,38 +17,39 @@ use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 
-/// Time for which a copy is looked at again that cannot be looked at.
+/// Time for which the verification of a copy is retried if the copy cannot be inspected.
 const LOOK_MAX: Duration = Duration::from_secs(60);
-/// Pause between two of these looks.
+/// Interval between those retries.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
 /// The server to copy from.
 #[derive(Clone, Debug, Default)]
 pub struct Remote {
-    /// libpq keyword/value text without a password.
+    /// libpq keyword/value connection string without a password.
     pub conninfo: String,
-    /// Passfile lines with the password; empty where none is needed.
+    /// Password file lines, or empty if no password is needed.
     pub passfile: String,
-    /// The places of its tablespaces; empty where they are not known.
+    /// Locations of the server's tablespaces, or empty if they are unknown.
     pub tablespaces: Vec<PathBuf>,
 }
 
-/// One call of a replica method.
+/// An invocation of a replica creation method.
 #[derive(Clone, Debug)]
 pub struct Call<'a> {
-    /// Name of the method; marks the directory while it is unfinished.
+    /// Name of the method, which is written to the unfinished-operation marker.
     pub name: &'a str,
-    /// Command line before the arguments, split like a shell does.
+    /// Command line without the arguments. It is split with shell quoting rules.
     pub command: &'a str,
-    /// Further arguments, one each.
+    /// Additional arguments, which are not split.
     pub arguments: Vec<String>,
-    /// The method may use the data that lie in the directory; otherwise it must be empty.
+    /// Whether the method may reuse existing data in the directory. Otherwise the directory must be
+    /// empty.
     pub keep_data: bool,
 }
 
 impl Server {
-    /// pg_basebackup into the empty data directory. Unknown options are refused before anything
-    /// is touched; the copy counts as unfinished until a server runs on it.
+    /// Runs pg_basebackup into the empty data directory. Unknown options are rejected before
+    /// anything is changed. The copy is treated as unfinished until a server runs on it.
     pub async fn basebackup(
         &self,
         from: &Remote,
@@ -88,13 +89,14 @@ impl Server {
         let server = self.clone();
         match copied {
             Ok(_) => {
-                // First: they are reached by links now, and a note that stays would have them removed later.
+                // Do this first. The tablespaces are now reachable through symlinks, and a stale
+                // record would get them removed later.
                 blocking(move || server.forget_tablespaces()).await??;
                 self.end_copy(target).await
             }
             Err(problem) => {
                 if problem.to_string().contains("is not empty") {
-                    // Somebody else has filled it since the look.
+                    // Something else has written to the directory since the check.
                     blocking(move || server.forget_tablespaces()).await??;
                 }
                 Err(problem)
@@ -102,7 +104,7 @@ impl Server {
         }
     }
 
-    /// Checks that pg_basebackup knows these options, and that the `waldir` they name is free.
+    /// Checks that pg_basebackup supports the options, and that their `waldir` is unused.
     pub async fn check_basebackup(&self, options: &[String]) -> Result<(), Problem> {
         self.basebackup_options(options).await?;
         let waldir = options.iter().rev().find_map(|option| option.strip_prefix("--waldir="));
@@ -111,8 +113,8 @@ impl Server {
         blocking(move || server.waldir_is_free(&waldir)).await?
     }
 
-    /// Refuses a waldir that holds anything but the WAL of the data directory that is to be
-    /// replaced, or was emptied by hand, or of a copy that was interrupted.
+    /// Fails if `waldir` contains anything other than the WAL of the data directory being replaced,
+    /// of a manually emptied data directory, or of an interrupted base backup.
     fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
         let held = self.files().entries(waldir)?;
         let real = self.files().at(waldir, || std::fs::canonicalize(waldir)).unwrap_or_default();
@@ -165,7 +167,7 @@ impl Server {
         Ok(wanted)
     }
 
-    /// Long options that a tool's `--help` lists.
+    /// Returns the long options listed in a tool's `--help` output.
     pub async fn options_of(&self, tool: &str) -> Result<BTreeSet<String>, Problem> {
         let output = self.tool(tool).arg("--help").timeout(TOOL_TIMEOUT).run().await?;
         Ok(long_options(&output.stdout))
@@ -194,7 +196,8 @@ impl Server {
         let absent = self.data_dir_is_left_absent(call.keep_data).await?;
         let target = self.begin_restore(call.name).await?;
         if call.keep_data {
-            // Left by a server that was killed; tools take it for a running one.
+            // A killed server may have left its lock file, which tools would mistake for a running
+            // server.
             let server = self.clone();
             blocking(move || server.remove_dead_lock()).await??;
         }
@@ -213,9 +216,9 @@ impl Server {
         Ok(output)
     }
 
-    /// Leaves an absent data directory to the method, which creates it; returns true then. Where
-    /// its account may not create one, or one exists, or the method is one that works on what is
-    /// there (`keep_data`), the directory is prepared as for PostgreSQL.
+    /// Returns true if the data directory is missing and the method is expected to create it.
+    /// Otherwise prepares the directory for PostgreSQL. That is the case if the directory exists,
+    /// the PostgreSQL OS user cannot create it, or the method reuses existing data (`keep_data`).
     async fn data_dir_is_left_absent(&self, keep_data: bool) -> Result<bool, Problem> {
         let absent = !keep_data && !self.files().is_there(&self.data_dir)?;
         let parent = self.data_dir.parent().unwrap_or(Path::new("/"));
@@ -231,8 +234,8 @@ impl Server {
         Ok(false)
     }
 
-    /// Gives the directory that the method made the owner and mode that PostgreSQL demands; refuses
-    /// a new symbolic link.
+    /// Gives the directory that the method created the owner and mode that PostgreSQL requires.
+    /// Fails if the method created a symlink instead.
     async fn take_over_made(&self, absent: bool) -> Result<(), Problem> {
         if absent && self.data_dir.is_symlink() {
             return Err(problem!(
@@ -243,7 +246,7 @@ impl Server {
         let server = self.clone();
         blocking(move || match server.files().is_there(&server.data_dir)? {
             true => make_data_dir(&server.data_dir, server.run_as.as_ref()),
-            false => Ok(()), // what it made is judged later
+            false => Ok(()), // the result is verified later
         })
         .await?
     }
@@ -266,9 +269,11 @@ impl Server {
         blocking(look).await?
     }
 
-    /// Checks that the directory holds a cluster of the binaries' version and of this system
-    /// identifier (`None`: any); returns its system identifier. While it cannot be looked at it is looked at again, for a
-    /// while: a refusal costs the copy, which may have taken hours.
+    /// Checks that the directory contains a cluster with the version of the binaries and, if given,
+    /// this system identifier. Returns the cluster's system identifier.
+    ///
+    /// If the copy cannot be inspected, the check is retried for a while, because a failure
+    /// discards a copy that may have taken hours.
     pub async fn verify_copy(&self, system_identifier: Option<&str>) -> Result<String, Problem> {
         let begun = Instant::now();
         loop {
@@ -282,10 +287,11 @@ impl Server {
         }
     }
 
-    /// The verdict of [`Server::verify_copy`].
+    /// Runs one attempt of [`Server::verify_copy`]. The inner result is the verdict.
     ///
     /// # Errors
-    /// The copy cannot be looked at now, which says nothing of it.
+    /// Returns an error if the copy cannot be inspected now, which implies nothing about its
+    /// validity.
     async fn judge_copy(
         &self,
         system_identifier: Option<&str>,
@@ -316,11 +322,11 @@ impl Server {
         })
     }
 
-    /// Refuses a fresh copy of a running server without a backup_label: it would start, and be
-    /// corrupt.
+    /// Rejects a fresh copy of a running server that has no backup_label, because it would start
+    /// but be corrupt.
     ///
     /// # Errors
-    /// It cannot be looked at.
+    /// Returns an error if the copy cannot be inspected.
     async fn recoverable(&self, control: &Control) -> Result<Result<(), Problem>, Problem> {
         let server = self.clone();
         let (fresh, label) = blocking(move || {

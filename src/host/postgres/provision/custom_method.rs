@@ -1,29 +1,30 @@
-//! Command line of a configured replica method.
+//! Builds the command line of a configured replica creation method.
 use std::path::Path;
 
 use surus_pure::config::ReplicaMethod;
 
-/// Arguments about the cluster that every method gets, unless it has `no_params`.
+/// Cluster arguments that every method receives, unless it sets `no_params`.
 #[derive(Clone, Debug)]
 pub struct MethodCall<'a> {
     /// The cluster's name.
     pub scope: &'a str,
-    /// The data directory that the method fills.
+    /// The data directory that the method populates.
     pub data_dir: &'a Path,
-    /// libpq keyword/value text without a password; empty without a source.
+    /// libpq keyword/value connection string without a password. Empty if there is no source.
     pub connstring: &'a str,
 }
 
-/// Keys for Surus itself; a method without parameters does not get them.
+/// Keys that Surus itself interprets. They are not passed to a method that sets `no_params`.
 const OURS: [&str; 3] = ["no_params", "no_leader", "keep_data"];
 
-/// Command line before the arguments: the method's `command`, else its name.
+/// Returns the method's `command`, or its name if no command is configured.
 pub fn command(method: &ReplicaMethod) -> &str {
     if method.command.is_empty() { &method.name } else { &method.command }
 }
 
-/// `--key=value` for every key in file order, then the four of the cluster; a key of that name
-/// keeps its place but not its value.
+/// Returns `--key=value` for every key in file order, followed by the four cluster arguments. A
+/// configured key with the name of a cluster argument keeps its position, but its value is
+/// overridden.
 pub fn arguments(method: &ReplicaMethod, call: &MethodCall<'_>) -> Vec<String> {
     let mut pairs: Vec<(String, String)> = method
         .extra

@@ -1,7 +1,9 @@
-//! Configuration files that a custom bootstrap method makes outside of the data directory, as Debian's pg_createcluster
-//! does. It does not make them twice: what an attempt left that failed, or was killed, has to go before the next one.
+//! Handles configuration files that a custom bootstrap method creates outside the data directory,
+//! as Debian's pg_createcluster does. Such a method does not overwrite them, so the files of a
+//! failed or killed attempt must be moved before the next attempt.
 //!
-//! A note says that there were none before the first attempt. Without it they are the operator's, and stay.
+//! A marker file records that no configuration files existed before the first attempt. Without that
+//! marker, the files belong to the operator and are kept.
 use std::fs;
 
 use crate::os::procfs::beside;
@@ -9,10 +11,11 @@ use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
-    /// Sets those of an earlier attempt aside, beside their places. Precondition: there is no cluster here. Blocks.
+    /// Renames the files of an earlier attempt with the suffix `.failed`. The data directory must
+    /// not contain a cluster. This call blocks.
     ///
     /// # Errors
-    /// They cannot be looked at or renamed.
+    /// Returns an error if the files cannot be checked or renamed.
     pub(crate) fn set_made_conf_aside(&self) -> Result<(), Problem> {
         let (files, dir) = (self.files(), self.config_dir());
         if dir.starts_with(&self.data_dir) {
@@ -39,16 +42,18 @@ impl Server {
         Ok(())
     }
 
-    /// The same at once after an attempt that failed: an operator may put there what it lacked, and that stays. Blocks.
+    /// Moves the files aside immediately after a failed attempt and removes the marker, so that any
+    /// file that the operator adds afterwards is kept. This call blocks.
     ///
     /// # Errors
-    /// As [`Server::set_made_conf_aside`].
+    /// See [`Server::set_made_conf_aside`].
     pub(crate) fn clear_made_conf(&self) -> Result<(), Problem> {
         self.set_made_conf_aside()?;
         self.keep_made_conf()
     }
 
-    /// From now on these files are the cluster's, or the operator's. Blocks.
+    /// Removes the marker, after which the files belong to the cluster or the operator. This call
+    /// blocks.
     pub(crate) fn keep_made_conf(&self) -> Result<(), Problem> {
         self.files().remove(&self.state_dir.join("conf.made"))
     }

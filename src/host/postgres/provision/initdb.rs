@@ -1,4 +1,5 @@
-//! A new cluster: initdb or a custom method, and the script that finishes it.
+//! Creates a new cluster with initdb or a custom bootstrap method, and runs the post_bootstrap
+//! script.
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,17 +13,18 @@ use surus_pure::config::{CustomMethod, Secret};
 use surus_pure::postgres::conninfo::conninfo;
 use surus_pure::problem::{Problem, problem};
 
-/// Environment variable that names one run of a method to all processes that it starts.
+/// Environment variable that tags all processes started by one run of a bootstrap method.
 const WORK: &str = "SURUS_WORK";
-/// PGOPTIONS of post_bootstrap: a script that loads data must not wait for standbys that do not
-/// exist yet, and writes whatever the cluster's parameters make of other sessions.
+/// PGOPTIONS for post_bootstrap. A script that loads data must not wait for standbys that do not
+/// exist yet, and must be able to write regardless of the cluster's session defaults.
 pub const POST_BOOTSTRAP_OPTIONS: &str =
     "-c synchronous_commit=local -c statement_timeout=0 -c default_transaction_read_only=off";
 const CHILDREN_END: Duration = Duration::from_secs(10);
 
 impl Server {
-    /// Creates an empty cluster. The data directory must be empty; until [`Server::seal`] it counts
-    /// as unfinished. `options` are ready arguments, `--name` or `--name=value`.
+    /// Creates an empty cluster in an empty data directory. The cluster is treated as unfinished
+    /// until [`Server::seal`] is called. `options` are complete arguments in the form `--name` or
+    /// `--name=value`.
     pub async fn begin_initdb(
         &self,
         options: &[String],
@@ -49,14 +51,15 @@ impl Server {
         Ok(output)
     }
 
-    /// initdb in the daemon's own locale: without an option the cluster gets its locale and encoding
-    /// from there, as by hand and with Patroni.
+    /// Returns an initdb command that runs in the daemon's locale. Unless an option overrides them,
+    /// the cluster inherits its locale and encoding from there, as it does with Patroni or a manual
+    /// initdb.
     fn initdb_program(&self) -> Program {
         Program::new(self.program("initdb"), &self.state_dir, self.run_as.as_ref())
             .with_account_name()
     }
 
-    /// As [`Server::begin_initdb`], and seals the cluster.
+    /// Like [`Server::begin_initdb`], but also seals the cluster.
     pub async fn initdb(
         &self,
         options: &[String],
@@ -86,12 +89,12 @@ impl Server {
         if ended.is_err() {
             self.make_absent_data_dir().await;
             let server = self.clone();
-            // Where it fails the next attempt does it.
+            // If this fails, the next attempt cleans up.
             self.held.changing(move || server.clear_made_conf()).await.and_then(|done| done).ok();
         }
         let output = ended?;
         if absent && self.data_dir.is_symlink() {
-            // The guard knows the server by its working directory.
+            // The guard identifies the server by its working directory.
             return Err(problem!(
                 "{} became a symbolic link: make the link before, so that Surus knows what it guards",
                 self.data_dir.display()
@@ -101,8 +104,8 @@ impl Server {
         Ok(output)
     }
 
-    /// Runs the operator's script against the new cluster. `dsn` is keyword/value text without a
-    /// password; `passfile` is the passfile line that holds it.
+    /// Runs the operator's script against the new cluster. `dsn` is a keyword/value connection
+    /// string without a password, and `passfile` is the password file line.
     pub async fn post_bootstrap(
         &self,
         command: &str,
@@ -118,13 +121,13 @@ impl Server {
     }
 }
 
-/// Arguments of initdb: the configured options and the superuser's name.
+/// Returns the arguments for initdb: the configured options and the superuser name.
 pub fn initdb_arguments(options: &[String], superuser: &str) -> Vec<String> {
     let user = (!superuser.is_empty()).then(|| format!("--username={superuser}"));
     options.iter().cloned().chain(user).collect()
 }
 
-/// Connection string that post_bootstrap gets; the password is in its PGPASSFILE.
+/// Returns the connection string for post_bootstrap. The password is passed through PGPASSFILE.
 pub fn script_dsn(to: &Connection) -> String {
     let port = to.port.to_string();
     let first = [
@@ -138,11 +141,11 @@ pub fn script_dsn(to: &Connection) -> String {
 }
 
 impl Server {
-    /// Connection to the running server for a program of the server's account: by the socket where
-    /// that is wanted and exists.
+    /// Returns the connection settings for an external command that runs as the PostgreSQL OS user.
+    /// The Unix socket is used if it is enabled and exists.
     ///
     /// # Errors
-    /// The lock file cannot be read.
+    /// Returns an error if the lock file cannot be read.
     pub async fn script_connection(&self) -> Result<Connection, Problem> {
         let mut to = self.connection.clone();
         if to.socket.is_some() {
@@ -155,9 +158,12 @@ impl Server {
         Ok(to)
     }
 
-    /// The same connection under a name for which libpq's `verify-full` accepts the server: its certificate may
-    /// have one of them alone, and libpq asks for just the one that it is given. Unchanged where that mode is not in
-    /// force, and where psql gets in by none of them. `passfile`: the lines with the password.
+    /// Returns `to` with a host name for which libpq's `verify-full` accepts the server. The
+    /// certificate may contain only one of the server's names, and libpq checks only the name that
+    /// it is given.
+    ///
+    /// Returns `to` unchanged if `verify-full` is not in effect or psql cannot connect under any
+    /// name. `passfile` returns the password file lines for a connection.
     pub async fn certified(
         &self,
         to: Connection,
@@ -192,13 +198,14 @@ impl Server {
     }
 }
 
-/// Ends processes of the method that left its group and might go on writing.
+/// Kills processes of the bootstrap method that left its process group and might continue to write.
 async fn end_carriers(word: &str) -> Result<usize, Problem> {
     let left = format!("{WORK}={word}");
     blocking(move || kill_all(|| procfs::carriers(&left), false, CHILDREN_END)).await?
 }
 
-/// `--scope`, `--datadir` unless `no_params`, then the section's further keys.
+/// Returns the arguments of a custom method: `--scope` and `--datadir` unless `no_params` is set,
+/// followed by the other keys of its section.
 pub fn bootstrap_arguments(method: &CustomMethod, scope: &str, data_dir: &Path) -> Vec<String> {
     let mut arguments = Vec::new();
     if !method.no_params {
@@ -221,7 +228,7 @@ pub fn bootstrap_arguments(method: &CustomMethod, scope: &str, data_dir: &Path) 
     arguments
 }
 
-/// `name` of `--name=value`.
+/// Returns the `name` in `--name=value`.
 pub fn option_name(option: &str) -> &str {
     let name = option.trim_start_matches('-');
     name.split('=').next().unwrap_or(name)

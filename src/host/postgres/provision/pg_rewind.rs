@@ -1,4 +1,4 @@
-//! pg_rewind: makes a diverged data directory follow another server.
+//! Runs pg_rewind, so that a diverged data directory can follow another server.
 use std::time::Duration;
 
 use super::basebackup::Remote;
@@ -18,12 +18,14 @@ use surus_pure::problem::{Problem, problem};
 const FIRST_CHANGE: &str = "need to copy";
 
 impl Server {
-    /// Rewinds the stopped data directory to the point where its history leaves the source's.
+    /// Rewinds the stopped data directory to the point at which its history diverges from the
+    /// source's.
     ///
-    /// While it runs the directory counts as unfinished (`rewind`). A failure before the first
-    /// change takes that mark away again, unless this was a standby that crashed; a failure after it
-    /// leaves it, as the data is mixed then. After a success it goes once all is on disk. A
-    /// restore_command that it waits for longer than `restore_max` is a failure.
+    /// While pg_rewind runs, the directory is marked as unfinished (`rewind`). A failure before the
+    /// first change removes the marker, unless the server was a crashed standby. A later failure
+    /// leaves the marker, because the data is then inconsistent. On success, the marker is removed
+    /// once all data is on disk. The rewind fails if pg_rewind waits for restore_command for longer
+    /// than `restore_max`.
     pub async fn rewind(
         &self,
         from: &Remote,
@@ -34,10 +36,11 @@ impl Server {
         self.rewind_by(program, restore_max).await
     }
 
-    /// The call of pg_rewind for [`Server::rewind_by`].
+    /// Returns the pg_rewind command for [`Server::rewind_by`].
     ///
     /// # Errors
-    /// The program cannot be run here now, or not with these options. That says nothing of the data.
+    /// Returns an error if pg_rewind cannot currently be run, or not with these options. This
+    /// implies nothing about the data.
     pub async fn rewind_program(
         &self,
         from: &Remote,
@@ -47,7 +50,7 @@ impl Server {
         self.keep_own().await;
         let missing_wal = self.missing_wal().await?;
         self.write_passfile(&from.passfile).await?;
-        // pg_rewind would flush each file by itself, which takes seconds on a busy disk.
+        // pg_rewind would sync each file separately, which takes seconds on a busy disk.
         let flushes = flush_reports_losses();
         let mut program = self
             .tool("pg_rewind")
@@ -65,14 +68,15 @@ impl Server {
         Ok(program)
     }
 
-    /// As [`Server::rewind`], by a call that is ready.
+    /// Like [`Server::rewind`], with a prepared command.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Server::rewind`].
     pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
         let (control, flushes) = (self.control().await?, flush_reports_losses());
         let crashed = !control.clean();
-        // Recovery gives its WAL an end that nobody else has: it can follow no one before it is rewound.
+        // Crash recovery appends WAL that no other member has, so the server cannot follow any
+        // leader until it is rewound.
         let was_standby = crashed && !control.out_of_recovery();
         let server = self.clone();
         self.held.changing(move || server.prepare_rewind(crashed, was_standby)).await??;
@@ -115,7 +119,7 @@ impl Server {
         Ok(())
     }
 
-    /// The restore_command that pg_rewind waits for; `None`: it runs none.
+    /// Returns the restore_command process that pg_rewind is waiting for, if any.
     fn child_of_rewind(&self) -> Result<Option<Run>, Problem> {
         let target = format!("--target-pgdata={}", self.data_dir.display());
         let words = |pid| Ok::<_, Problem>(read(pid, "cmdline")?.unwrap_or_default());
@@ -130,8 +134,9 @@ impl Server {
         Ok(None)
     }
 
-    /// Options by which pg_rewind fetches missing WAL with restore_command, where the files name
-    /// one. Before PostgreSQL 15 pg_rewind looks for them in the data directory only.
+    /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if one is
+    /// configured. Before PostgreSQL 15, pg_rewind only reads the configuration in the data
+    /// directory.
     async fn missing_wal(&self) -> Result<Vec<String>, Problem> {
         let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
         if !named && self.conf_argument().is_some() {
@@ -170,7 +175,8 @@ impl Server {
         }
         if crashed {
             self.close_to_others("");
-            // Crash recovery comes first, which PostgreSQL refuses beside a signal file.
+            // Crash recovery runs first, and PostgreSQL refuses to run it while a signal file
+            // exists.
             self.write_signal(Signal::None)?;
         }
         Ok(())
@@ -199,7 +205,8 @@ mod tests {
         assert!(!is_refused("--no-sync").await);
     }
 
-    /// The crash recovery before a rewind refuses a directory that a mount has opened, as a start does.
+    /// Like a normal start, the crash recovery before a rewind rejects a directory whose
+    /// permissions a mount has widened.
     #[test]
     fn a_rewind_after_a_crash_finds_modes_that_postgresql_takes() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -211,7 +218,8 @@ mod tests {
         assert_eq!(meta.permissions().mode() & 0o777, 0o750);
     }
 
-    /// Its recovery gives its WAL an end that no other member has, also where the daemon dies meanwhile.
+    /// Crash recovery appends WAL that no other member has, even if the daemon dies in the
+    /// meantime.
     #[test]
     fn a_crashed_standby_is_marked_before_its_recovery() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -220,7 +228,8 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
     }
 
-    /// Crash recovery would make a primary of half a copy, and pg_rewind remove what was set aside.
+    /// Crash recovery would turn a partial backup into a primary, and pg_rewind would remove
+    /// moved-aside data.
     #[test]
     fn data_that_a_rewind_would_spoil_are_left_alone() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -247,7 +256,7 @@ mod tests {
         assert!(!orphan.runs(), "it would write beside pg_rewind");
     }
 
-    /// WAL that is gone here may be in the archive.
+    /// WAL that is missing locally may be in the archive.
     #[tokio::test]
     async fn pg_rewind_is_told_of_an_archive_where_it_can_find_it() {
         let told = async |major: u32, is_elsewhere: bool, command: &str| {
@@ -268,7 +277,8 @@ mod tests {
         assert!(told(14, true, "cp").await.is_empty() && told(15, true, "").await.is_empty());
     }
 
-    /// Its session at the source was ended while it read a long history here, each time anew.
+    /// Otherwise the source would terminate the idle session on every attempt while pg_rewind reads
+    /// a long local history.
     #[tokio::test]
     async fn pg_rewind_may_leave_its_session_idle() {
         let is_told = async |major: u32| {
@@ -290,7 +300,8 @@ mod tests {
         assert!(!is_told(13).await, "a server of 13 refuses a session that names it");
     }
 
-    /// A mark that stays costs a whole copy; one that goes lets mixed data start.
+    /// An unnecessary marker costs a full base backup, and a missing marker lets inconsistent data
+    /// start.
     #[tokio::test]
     async fn a_rewind_that_fails_is_marked_where_the_data_are_not_whole() {
         for (state, said, left) in [

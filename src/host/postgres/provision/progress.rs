@@ -1,23 +1,24 @@
-//! Reports about a running copy: bytes, speed, and what the tool says.
+//! Progress reports for a running base backup: bytes, throughput and tool output.
 use std::time::Instant;
 
-/// Progress of a copy.
+/// Progress of a base backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyProgress {
     /// Bytes copied so far.
     pub bytes_done: u64,
-    /// Bytes to copy; 0 when unknown.
+    /// Total bytes to copy, or 0 if unknown.
     pub bytes_total: u64,
-    /// Average since the first report; 0 before a second one.
+    /// Average throughput since the first report, or 0 until there is a second report.
     pub bytes_per_second: u64,
-    /// True once all has arrived: the tool flushes it to the disk then, and reports nothing.
+    /// Whether all data has been received. The tool then syncs it to disk and reports no further
+    /// progress.
     pub is_received: bool,
 }
 
-/// Report about a running copy.
+/// A report from a running base backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// Progress, about once a second.
+    /// Progress, reported about once a second.
     Bytes(CopyProgress),
     /// One line of the program's output.
     Said(String),
@@ -25,14 +26,14 @@ pub enum News {
 
 pub type OnNews<'a> = &'a mut (dyn FnMut(News) + Send);
 
-/// Average speed since the first report.
+/// Measures the average throughput since the first report.
 #[derive(Default)]
 pub struct Meter {
     begun: Option<(Instant, u64)>,
 }
 
 impl Meter {
-    /// Progress after `bytes_done`; `bytes_total` is 0 where it is unknown.
+    /// Returns the progress after `bytes_done` bytes. Pass 0 for `bytes_total` if it is unknown.
     pub fn read(&mut self, bytes_done: u64, bytes_total: u64) -> CopyProgress {
         let (begun, first) = *self.begun.get_or_insert((Instant::now(), bytes_done));
         let millis = begun.elapsed().as_millis() as u64;

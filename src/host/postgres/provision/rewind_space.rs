@@ -2,7 +2,7 @@
 //!
 //! pg_rewind copies the source's new files, including all of its WAL, and extends files that have
 //! grown. It overwrites changed blocks in place. It removes and truncates files last, so the space
-//! that this frees does not count as available.
+//! that this frees is not treated as available.
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -122,10 +122,10 @@ fn blocks(bytes: u64) -> u64 {
     bytes.div_ceil(BLOCK_BYTES)
 }
 
-/// Returns the directory into which pg_rewind writes `file`, and the present size of the file.
+/// Returns the directory into which pg_rewind writes `file`, and the current size of the file.
 fn destination(data_dir: &Path, file: &SourceFile) -> io::Result<(PathBuf, u64)> {
     let prefix = |depth: usize| data_dir.join(file.path.iter().take(depth).collect::<PathBuf>());
-    // Other top-level links, such as `log`, are removed for the duration of the rewind.
+    // Other top-level symlinks, such as `log`, are removed for the duration of the rewind.
     if !file.path.starts_with("pg_wal") && prefix(1).is_symlink() {
         return Ok((data_dir.to_owned(), 0));
     }

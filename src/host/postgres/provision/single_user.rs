@@ -1,18 +1,19 @@
-//! The crash recovery that comes before pg_rewind, by a PostgreSQL that serves no client.
+//! Runs crash recovery in single-user mode before pg_rewind.
 use crate::postgres::Server;
 use crate::postgres::datadir::staging::flush_reports_losses;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Its checkpoint would remove WAL that pg_rewind reads next, from before the point where the histories part.
+/// Prevents the checkpoint after recovery from removing WAL that pg_rewind needs from before the
+/// point of divergence.
 const KEEP_WAL: &str = "wal_keep_size=1TB";
-/// It flushes what the crash has left first: each file by itself, of which there are a thousand at least, or the
-/// whole file system once. On a busy disk the former takes seconds.
+/// Makes crash recovery start by syncing the whole file system once. By default it syncs each of at
+/// least a thousand files separately, which takes seconds on a busy disk.
 const FLUSH_AT_ONCE: &str = "recovery_init_sync_method=syncfs";
 
 impl Server {
-    /// Runs the crash recovery that pg_rewind needs, and would begin itself: before PostgreSQL 15 it
-    /// finds no configuration outside of the data directory.
+    /// Runs the crash recovery that pg_rewind requires. pg_rewind can run it itself, but before
+    /// PostgreSQL 15 it cannot find a configuration outside the data directory.
     pub(crate) async fn recover_alone(&self) -> Result<(), Problem> {
         let file = self.conf_file();
         let data_dir = self.data_dir.display().to_string();
@@ -33,7 +34,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
 
-    /// PostgreSQL 13 refuses to start with the name of a setting that it does not know.
+    /// PostgreSQL 13 does not know the setting and would refuse to start.
     #[tokio::test]
     async fn a_crashed_cluster_is_flushed_at_once_where_postgresql_can() {
         let is_told = async |major: u32| {

@@ -1,7 +1,9 @@
-//! Tablespaces of a copy that is being made. pg_basebackup fills them before it makes the links to them, and leaves
-//! them filled when it breaks off: the next one would refuse them for ever.
+//! Tracks the tablespaces of a base backup in progress. pg_basebackup populates them before it
+//! creates their symlinks, and does not clean them up if it fails. Every later attempt would then
+//! reject them.
 //!
-//! A directory counts as the copy's when it held no cluster of this version before. Invariant: nothing else is removed.
+//! A directory is attributed to the base backup if it contained no cluster of this version
+//! beforehand. Invariant: nothing else is removed.
 use std::path::{Path, PathBuf};
 
 use crate::postgres::Connection;
@@ -12,12 +14,13 @@ use crate::postgres::datadir::remove::remove;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::Problem;
 
-/// File in the state directory: for each directory a line with the names that the copy makes there.
+/// File in the state directory. Each line contains a directory and the prefix of the names that the
+/// base backup creates in it.
 const NOTE: &str = "copied-tablespaces";
 const LOCATIONS: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
      WHERE pg_tablespace_location(oid) LIKE '/%'";
 
-/// The places of a server's tablespaces; empty where it does not say.
+/// Returns the locations of a server's tablespaces. The result is empty if they cannot be queried.
 pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
     let ask = async {
         let session = Session::open(to, "Surus tablespaces").await?;
@@ -32,7 +35,8 @@ pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
     }
 }
 
-/// The place here of a tablespace that lies at `there` on the source, by `--tablespace-mapping`.
+/// Returns the local path of a tablespace at `location` on the source, according to
+/// `--tablespace-mapping`.
 fn mapped(there: &Path, options: &[String]) -> PathBuf {
     let pairs = options.iter().filter_map(|option| option.strip_prefix("--tablespace-mapping="));
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
@@ -41,7 +45,7 @@ fn mapped(there: &Path, options: &[String]) -> PathBuf {
 }
 
 impl Server {
-    /// Notes the tablespaces that a copy is about to fill. Blocks.
+    /// Records the tablespaces that a base backup is about to populate. This call blocks.
     pub(crate) fn note_tablespaces(
         &self,
         there: &[PathBuf],
@@ -61,12 +65,13 @@ impl Server {
         }
     }
 
-    /// The copy has its links, or has found a directory in use. Blocks.
+    /// Removes the record. Call it when the base backup has created its symlinks or has found a
+    /// directory in use. This call blocks.
     pub(crate) fn forget_tablespaces(&self) -> Result<(), Problem> {
         self.files().remove_for_good(&self.state_dir.join(NOTE))
     }
 
-    /// Removes what a copy that broke off has left in its tablespaces. Blocks.
+    /// Removes the files that an interrupted base backup left in its tablespaces. This call blocks.
     pub(crate) fn clear_tablespaces(&self) -> Result<(), Problem> {
         let Some(note) = self.files().read(&self.state_dir.join(NOTE))? else { return Ok(()) };
         for (prefix, dir) in note.lines().filter_map(|line| line.split_once(' ')) {
@@ -86,7 +91,7 @@ impl Server {
         self.forget_tablespaces()
     }
 
-    /// Directories of a cluster of this version in a tablespace.
+    /// Returns the directories in a tablespace that belong to a cluster of this version.
     fn versions_in(&self, dir: &Path, prefix: &str) -> Result<Vec<PathBuf>, Problem> {
         let mut found = self.files().entries(dir)?;
         found.retain(|path| {
@@ -126,7 +131,7 @@ mod tests {
         assert!(fresh.join("PG_15_3").exists());
     }
 
-    /// pg_basebackup would refuse them for ever.
+    /// Otherwise pg_basebackup would reject them on every attempt.
     #[tokio::test]
     async fn the_next_copy_finds_its_tablespaces_empty() {
         for by_method in [false, true] {

@@ -1,6 +1,8 @@
-//! An archive_cleanup_command that hangs: the checkpointer waits for it, and every checkpoint and
-//! every stop for the checkpointer. PostgreSQL takes its death for a failure that it only logs, and
-//! runs it again after the next restartpoint.
+//! Terminates a hung archive_cleanup_command.
+//!
+//! The checkpointer waits for this command, and every checkpoint and shutdown waits for the
+//! checkpointer. If the command is killed, PostgreSQL only logs the failure and runs the command
+//! again after the next restartpoint.
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -8,12 +10,12 @@ use crate::os::procfs::{blocking, kill_family};
 use crate::postgres::Server;
 use surus_pure::problem::Problem;
 
-/// Time for the command while something waits for the checkpointer.
+/// Timeout for the command while an operation is waiting for the checkpointer.
 const CLEANUP_MAX: Duration = Duration::from_secs(5);
 
 impl Server {
-    /// Ends every archive_cleanup_command that takes longer than [`CLEANUP_MAX`], until it is
-    /// dropped.
+    /// Kills every archive_cleanup_command that runs longer than [`CLEANUP_MAX`], until the future
+    /// is dropped.
     pub(crate) async fn end_slow_cleanups(&self) -> Infallible {
         loop {
             let child = self.hangs(CLEANUP_MAX, |server| server.child_of(checkpoints)).await;
@@ -37,7 +39,8 @@ impl Server {
     }
 }
 
-/// `postgres: demo: checkpointer`, with or without a cluster_name, and with what it performs.
+/// Returns true for the process title of a checkpointer, such as `postgres: demo: checkpointer`.
+/// The cluster_name and the current activity are optional.
 fn checkpoints(title: &str) -> bool {
     let title = title.trim_end_matches(['\0', ' ']);
     title.starts_with("postgres:")
@@ -58,7 +61,7 @@ mod tests {
         assert!(!checkpoints("postgres: demo: background writer "));
     }
 
-    /// The pid of one that hung may be another program's by the time that it is ended.
+    /// The PID of a hung command may have been reused by the time it is killed.
     #[test]
     fn only_a_child_of_the_checkpointer_is_ended() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,21 +1,24 @@
-//! Clients of a standby for which replay waits: up to `max_standby_streaming_delay` (30 s), and at -1 for as long as
-//! they take. A promotion waits with it, and no client can write meanwhile.
+//! Terminates standby sessions that block WAL replay.
+//!
+//! Replay waits for such sessions for up to `max_standby_streaming_delay` (30 s), or indefinitely
+//! if that is -1. A promotion waits for replay, and no client can write in the meantime.
 use std::convert::Infallible;
 use std::time::Duration;
 
 use crate::postgres::Server;
 
-/// Pause between two looks.
+/// Polling interval.
 const STEP: Duration = Duration::from_secs(1);
-/// Number of looks in a row that find replay waiting, before it is helped on.
+/// Number of consecutive polls that must find replay waiting before sessions are terminated.
 const LOOKS_MAX: u32 = 5;
 
-/// Replay waits for the snapshots of clients, for their locks, or for a page that they read.
+/// Query that checks whether replay is waiting for a client's snapshot, lock or buffer pin.
 const WAITS: &str = "SELECT wait_event FROM pg_catalog.pg_stat_activity \
     WHERE backend_type = 'startup' AND wait_event IS NOT NULL \
     AND (wait_event LIKE 'RecoveryConflict%' OR wait_event_type IN ('Lock', 'BufferPin', 'Buffer'))";
 
-/// Which of them it waits for is not shown for snapshots: all clients go whose transaction is this many seconds old.
+/// Returns the query that terminates all clients whose transaction is at least `seconds` old. For
+/// snapshot conflicts, PostgreSQL does not show which client blocks replay.
 fn end(seconds: u32) -> String {
     format!(
         "SELECT count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity \
@@ -26,7 +29,8 @@ fn end(seconds: u32) -> String {
 }
 
 impl Server {
-    /// Ends the sessions that hold up replay for more than a few seconds, until it is dropped.
+    /// Terminates sessions that block replay for more than a few seconds, until the future is
+    /// dropped.
     pub async fn end_conflicts(&self) -> Infallible {
         let mut looks = 0;
         loop {
@@ -40,7 +44,8 @@ impl Server {
             if looks < LOOKS_MAX {
                 continue;
             }
-            // What began after the wait is not in its way; but a page is read by ever new ones.
+            // Transactions that started after the wait began do not block it. The exception is a
+            // buffer pin, which new readers can keep taking.
             let seconds = if looks < 2 * LOOKS_MAX { LOOKS_MAX - 1 } else { 0 };
             let ended = session.value(&end(seconds)).await.ok().flatten();
             if let Some(ended) = ended.filter(|ended| ended != "0") {

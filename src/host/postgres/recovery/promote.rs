@@ -1,4 +1,4 @@
-//! Orders to a running server: leave recovery, read the configuration again, checkpoint.
+//! Sends commands to a running server: promote, reload and checkpoint.
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,32 +15,36 @@ use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Pause between two polls of a server that leaves recovery.
+/// Polling interval while the server leaves recovery.
 const STEP: Duration = Duration::from_millis(10);
-/// Time in which a process that was started just now surely handles signals; the node's cycle waits for it.
+/// Maximum time for a newly started process to install its signal handlers. The HA loop is blocked
+/// during this wait.
 const BEGINS_MAX: Duration = Duration::from_secs(5);
 
-/// Asks for timeline and position; needs a transaction id, which a server in recovery or shutdown
-/// refuses. It is rolled back: a commit would be the new leader's first. One message, so that no other question on the
-/// same session comes between.
+/// Queries the timeline and the WAL position. The query needs a transaction ID, which a server in
+/// recovery or shutdown refuses to assign. The transaction is rolled back, because it would
+/// otherwise be the new leader's first commit. All statements are sent in one message, so that no
+/// other query on the same session runs in between.
 const POSITION: &str = "BEGIN; SELECT pg_catalog.txid_current() IS NOT NULL, \
     ('x' || pg_catalog.substr(pg_catalog.pg_walfile_name(\
         pg_catalog.pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
     pg_catalog.pg_current_wal_flush_lsn(); ROLLBACK";
 
-/// The timeline of the last checkpoint.
+/// Queries the timeline of the last checkpoint.
 const CHECKPOINTED: &str = "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()";
 
-/// The timeline that a standby streams.
+/// Queries the timeline that a standby is streaming.
 const RECEIVED: &str = "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()";
 
 impl Server {
-    /// Promotes the server; done when it accepts writes. Returns its new timeline and position.
+    /// Promotes the server and waits until it accepts writes. Returns its new timeline and WAL
+    /// position.
     pub async fn promote(&self, timeout: Duration) -> Result<(u32, Lsn), Problem> {
         self.promote_with(None, timeout).await
     }
 
-    /// The same with a session that is open already: clients wait, and a login takes as long as the promotion.
+    /// Like [`Server::promote`], with a session that is already open. Clients are waiting, and a
+    /// login takes as long as the promotion itself.
     pub async fn promote_with(
         &self,
         open: Option<Arc<Session>>,
@@ -59,7 +63,8 @@ impl Server {
                 server.held.note_promotion(pid)?;
                 server.files().signal(&server.data_dir.join("promote"))
             };
-            // In its turn: written late, the file would promote the server that is started next.
+            // Write the file under the lock, because a late write would promote the next server
+            // that is started.
             self.held.changing(order).await??;
             postmaster.signal(Signal::USR1).context(format_args!(
                 "could not signal the postmaster, process {}",
@@ -82,7 +87,7 @@ impl Server {
                 session = opened.ok().map(Arc::new);
             }
             match in_recovery(session.as_deref()).await {
-                // A question that is lost now says nothing of the promotion: it is asked again.
+                // A failed query does not mean that the promotion failed, so retry it.
                 Ok(false) => match self.position(session.as_deref()).await {
                     Ok(position) => return Ok(position),
                     Err(text) => (problem, session) = (format!(": {text}"), None),
@@ -95,8 +100,8 @@ impl Server {
         Err(problem!("PostgreSQL does not accept writes {timeout:?} after the order{problem}"))
     }
 
-    /// Timeline and last checkpoint of a server that accepts writes, by its files: it may have no
-    /// connection left for us. `None`: it is still in recovery.
+    /// Returns the timeline and the last checkpoint of a primary from its files, for a server that
+    /// may have no free connection slot. Returns `None` if it is still in recovery.
     async fn written_position(&self) -> Result<Option<(u32, Lsn)>, Problem> {
         let control = self.control().await?;
         if control.state != "in production" {
@@ -107,7 +112,8 @@ impl Server {
         Ok(Some((newest.max(control.timeline), control.checkpoint)))
     }
 
-    /// The highest timeline among the segments in pg_wal; 0 where there are none. Blocks.
+    /// Returns the highest timeline among the segments in pg_wal, or 0 if there are none. This call
+    /// blocks.
     fn newest_timeline(&self) -> Result<u32, Problem> {
         let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
         let timeline = |path: &PathBuf| {
@@ -117,19 +123,23 @@ impl Server {
         Ok(segments.iter().filter_map(timeline).max().unwrap_or(0))
     }
 
-    /// Makes the promotion that follows begin the timeline that was set aside for this lease:
-    /// PostgreSQL takes the first number that has no history file. The files written for the
-    /// numbers between do not continue our timeline, so that a running recovery ignores them.
-    /// Returns the session that it had, for [`Server::promote_with`].
+    /// Makes the next promotion start the timeline that was reserved for this lease, and returns
+    /// the session for [`Server::promote_with`].
+    ///
+    /// PostgreSQL chooses the first timeline ID that has no history file, so history files are
+    /// written for the IDs in between. They do not continue the current timeline, so a running
+    /// recovery ignores them.
     ///
     /// # Errors
-    /// A higher number would be begun: under this lease the number was used before.
+    /// Returns an error if PostgreSQL would choose a higher ID, because the reserved ID was already
+    /// used under this lease.
     pub async fn skip_timelines(&self, wanted: u32) -> Result<Option<Arc<Session>>, Problem> {
         let (session, control) = self.before_promotion(None).await?;
         self.skip_timelines_by(session.as_deref(), &control, wanted).await.map(|()| session)
     }
 
-    /// The control file, and a session unless the server refuses one: `open`, or a new one.
+    /// Returns a session and the control file. The session is `open` or a new one, or `None` if the
+    /// server refuses the connection.
     pub async fn before_promotion(
         &self,
         open: Option<Arc<Session>>,
@@ -143,18 +153,18 @@ impl Server {
         self.session("Surus promote").await.ok().map(Arc::new)
     }
 
-    /// As [`Server::skip_timelines`], with the results of [`Server::before_promotion`].
+    /// Like [`Server::skip_timelines`], using the results of [`Server::before_promotion`].
     pub async fn skip_timelines_by(
         &self,
         session: Option<&Session>,
         control: &Control,
         wanted: u32,
     ) -> Result<(), Problem> {
-        // Without a session the control file shows it: a primary may have no connection left for us.
+        // Without a session, use the control file. A primary may have no free connection slot.
         let by_file = control.state != "in production";
         let recovers = in_recovery(session).await.unwrap_or(by_file);
         if wanted == 0 || !recovers {
-            return Ok(()); // set aside by an older version, or promoted before the daemon died
+            return Ok(()); // reserved by an older version, or promoted before the daemon died
         }
         let received = match session {
             Some(session) => session.value(RECEIVED).await.ok().flatten(),
@@ -171,7 +181,7 @@ impl Server {
         let session = session.ok_or("the connection was lost")?;
         let rows = session.rows(POSITION).await;
         if rows.is_err() {
-            // An error ends the message before its last statement.
+            // An error aborts the message before its final ROLLBACK.
             session.run("ROLLBACK").await?;
         }
         let rows = rows?;
@@ -181,17 +191,20 @@ impl Server {
         timeline.zip(lsn).ok_or_else(|| "PostgreSQL did not say where it is".into())
     }
 
-    /// Makes the server read its configuration files again. One that was started just now is waited for: until it
-    /// handles the signal it would end by it.
+    /// Makes the server reload its configuration files. Waits until a newly started server handles
+    /// SIGHUP, because the signal would otherwise terminate it.
     pub async fn reload(&self) -> Result<(), Problem> {
         let postmaster = self.running().await?;
         await_handler(&postmaster, BEGINS_MAX).await?;
         postmaster.signal(Signal::HUP).context("could not reload")
     }
 
-    /// Writes new configuration files and reloads; the signal files stay as they are. False when the
-    /// files were the same, or newer ones are there: housekeeping and operations write them at the same
-    /// time, and old synchronous_standby_names would let commits pass that the log counts on.
+    /// Writes new configuration files and reloads, leaving the signal files unchanged. Returns
+    /// false if the files were up to date or newer files have been written.
+    ///
+    /// Periodic maintenance and operations write these files concurrently. An outdated
+    /// synchronous_standby_names would let commits complete without the synchronous replication
+    /// that the Raft log relies on.
     pub async fn reload_with(
         &self,
         files: &crate::postgres::conf::files::ConfFiles,
@@ -206,7 +219,7 @@ impl Server {
         self.reload().await.map(|()| changed)
     }
 
-    /// Waits until a reload has put `name` to `value`, as every new statement sees it.
+    /// Waits until a reload has set `name` to `value`, as seen by every new statement.
     pub async fn await_setting(
         &self,
         name: &str,
@@ -228,8 +241,7 @@ impl Server {
         }
     }
 
-    /// Runs a checkpoint, without a time limit; an archive_cleanup_command that holds it up is
-    /// ended.
+    /// Runs a checkpoint without a timeout. An archive_cleanup_command that blocks it is killed.
     pub async fn checkpoint(&self) -> Result<(), Problem> {
         let session = Session::open_patient(&self.connection, "Surus checkpoint").await?;
         tokio::select! {
@@ -238,8 +250,8 @@ impl Server {
         }
     }
 
-    /// Runs a checkpoint unless the last one was on this timeline: it would burden a loaded server, and keep the caller
-    /// waiting.
+    /// Runs a checkpoint unless the last checkpoint was on `timeline`. An unnecessary checkpoint
+    /// would add load to a busy server and delay the caller.
     pub async fn checkpoint_on(&self, timeline: u32) -> Result<(), Problem> {
         let last = match self.session("Surus checkpoint").await {
             Ok(session) => session.value(CHECKPOINTED).await.ok().flatten(),
@@ -251,7 +263,7 @@ impl Server {
         self.checkpoint().await
     }
 
-    /// Opens a session with short limits.
+    /// Opens a session with short timeouts.
     pub async fn session(&self, application_name: &str) -> Result<Session, Problem> {
         Ok(Session::open(&self.connection, application_name).await?)
     }
@@ -263,7 +275,7 @@ impl Server {
     }
 }
 
-/// Waits until the process handles SIGHUP, or has ended.
+/// Waits until the process handles SIGHUP or has exited.
 async fn await_handler(postmaster: &Hold, limit: Duration) -> Result<(), Problem> {
     let begun = Instant::now();
     while !handles_hangup(postmaster.pid) && !postmaster.ended_within(STEP).await {

@@ -1,7 +1,8 @@
-//! A recovery that waits for a hanging command: until that ends, PostgreSQL ignores an order to
-//! promote (restore_command), or accepts no writes after it (recovery_end_command). It takes the
-//! command's death by a signal for a reason to end, so the way out is a restart. Once it is promoted it
-//! also ends for an archive file of the wrong size.
+//! Detects a recovery that is blocked by a hung command.
+//!
+//! While restore_command runs, PostgreSQL ignores a promotion request. While recovery_end_command
+//! runs, it accepts no writes. PostgreSQL exits if the command is killed by a signal, so the only
+//! remedy is a restart. During promotion, it also exits if an archived file has the wrong size.
 use std::time::{Duration, Instant};
 
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
@@ -10,33 +11,34 @@ use surus_pure::cluster::failover::promotion_progress::has_begun;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Pause between two polls.
+/// Polling interval.
 const STEP: Duration = Duration::from_millis(500);
 
-/// Time for which recovery asks in vain for a segment, before that counts as missing. A copy that may
-/// have taken hours depends on it; its upstream may just be away.
+/// Time for which recovery may wait for a segment before the segment is treated as missing. It is
+/// long because a base backup that may have taken hours is at stake, and the upstream may only be
+/// temporarily unreachable.
 const SEGMENT_WAIT: Duration = Duration::from_secs(600);
 
-/// One run of a program: pid and start time, as a pid alone may be reused.
+/// Identifies one execution of a command by PID and start time, because a PID can be reused.
 pub(crate) type Run = (i32, u64);
 
 impl Server {
-    /// Resolves once the startup process has waited for the same restore_command for `patience`,
-    /// with the pid of that child. A failed poll restarts the time.
+    /// Waits until the startup process has been waiting for the same restore_command for `timeout`,
+    /// and returns that child's PID. A failed poll restarts the timer.
     pub async fn restore_command_hangs(&self, patience: Duration) -> i32 {
         self.hangs(patience, |server| server.child_of_recovery(false)).await
     }
 
-    /// As [`Server::restore_command_hangs`], for recovery_end_command.
+    /// Like [`Server::restore_command_hangs`], for recovery_end_command.
     pub async fn recovery_end_command_hangs(&self, patience: Duration) -> i32 {
         self.hangs(patience, |server| server.child_of_recovery(true)).await
     }
 
-    /// True when PostgreSQL has ended in a recovery that had a restore_command, and had not begun a
-    /// timeline of its own.
+    /// Returns true if PostgreSQL exited during a recovery with a restore_command, before it
+    /// started a new timeline.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub async fn ended_in_archive_recovery(&self) -> Result<bool, Problem> {
         if self.hold_postmaster().await?.is_some() || self.is_out_of_archive()? {
             return Ok(false);
@@ -44,12 +46,13 @@ impl Server {
         Ok(!self.configured("restore_command").await?.is_empty())
     }
 
-    /// True when PostgreSQL has ended in a promotion after it had begun `timeline`, which its control file
-    /// names by then. Started without its signal files it goes on there; before that it would write on the
-    /// timeline of the last leader. 0: it is not known, and nothing counts as begun.
+    /// Returns true if PostgreSQL exited during promotion after it had started `timeline`, as
+    /// recorded in its control file. If it is restarted without signal files, it then continues on
+    /// that timeline; before that point it would write on the previous leader's timeline. Always
+    /// false if `timeline` is 0, which means unknown.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if this cannot be determined.
     pub async fn ended_on_new_timeline(&self, timeline: u32) -> Result<bool, Problem> {
         if self.hold_postmaster().await?.is_some() || !self.is_out_of_archive()? {
             return Ok(false);
@@ -57,8 +60,9 @@ impl Server {
         Ok(has_begun(timeline, self.control().await?.min_recovery_timeline))
     }
 
-    /// Resolves once recovery has waited for too long for the same WAL segment, with its name. While
-    /// restore_command runs nothing is missing: it may fetch a segment from a slow archive.
+    /// Waits until recovery has waited too long for the same WAL segment, and returns the segment
+    /// name. Time during which restore_command runs is not counted, because it may be fetching the
+    /// segment from a slow archive.
     pub async fn misses_segment(&self) -> String {
         let mut wait = SegmentWait::default();
         loop {
@@ -70,7 +74,8 @@ impl Server {
         }
     }
 
-    /// The segment that recovery waits for (`None`: for none), and whether restore_command may be fetching it.
+    /// Returns the segment that recovery is waiting for, if any, and whether restore_command may be
+    /// fetching it.
     async fn wanted_segment(&self) -> (Option<String>, bool) {
         let doing = self.startup_doing().await.unwrap_or_default();
         let server = self.clone();
@@ -78,7 +83,7 @@ impl Server {
         (doing.strip_prefix("waiting for ").map(str::to_owned), !matches!(child, Ok(Ok(None))))
     }
 
-    /// Resolves once `find` has found the same run for `patience`, with its pid.
+    /// Waits until `find` has returned the same process for `timeout`, and returns its PID.
     pub(crate) async fn hangs(
         &self,
         patience: Duration,
@@ -86,7 +91,8 @@ impl Server {
     ) -> i32 {
         let mut since: Option<(Run, Instant)> = None;
         loop {
-            // First: a stop or a promotion is over by then as a rule, and each search would slow it down.
+            // Sleep first, because a stop or promotion has usually finished by then and each
+            // process scan would slow it down.
             tokio::time::sleep(STEP).await;
             let server = self.clone();
             let child = blocking(move || find(&server)).await;
@@ -103,8 +109,8 @@ impl Server {
         }
     }
 
-    /// Progress of replay: the position, and the segment that the startup process names in its title;
-    /// each `None` where it cannot be seen.
+    /// Returns the replay LSN and the segment named in the title of the startup process. Each is
+    /// `None` if it is unavailable.
     pub async fn replay_progress(&self) -> (Option<Lsn>, Option<String>) {
         let doing = self.startup_doing().await;
         let segment = doing.and_then(|doing| doing.split(' ').next_back().map(str::to_owned));
@@ -113,14 +119,14 @@ impl Server {
         (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
     }
 
-    /// The child of the startup process while the archive is still asked, or else (`ended`) once
-    /// that is over; `None`: there is none.
+    /// Returns the child of the startup process, if any. With `ended`, only a child that runs after
+    /// archive recovery has ended is returned, and otherwise only a child that runs before.
     fn child_of_recovery(&self, ended: bool) -> Result<Option<Run>, Problem> {
         let child = self.child_of(recovers)?;
         Ok(if child.is_some() && self.is_out_of_archive()? == ended { child } else { None })
     }
 
-    /// A child of this server's process whose title `is_it`; `None`: there is none.
+    /// Returns a child of the server process whose title satisfies the predicate, if any.
     pub(crate) fn child_of(&self, is_it: fn(&str) -> bool) -> Result<Option<Run>, Problem> {
         let Some(process) = self.process(is_it)? else { return Ok(None) };
         for pid in pids()? {
@@ -131,8 +137,8 @@ impl Server {
         Ok(None)
     }
 
-    /// True once the signal files are gone: PostgreSQL removes them when it has read all it wants
-    /// of the archive, and runs recovery_end_command after that.
+    /// Returns true if the signal files are gone. PostgreSQL removes them when it has finished
+    /// reading from the archive, and then runs recovery_end_command.
     fn is_out_of_archive(&self) -> Result<bool, Problem> {
         let is_there = |name| self.files().is_there(&self.data_dir.join(name));
         Ok(!is_there("standby.signal")? && !is_there("recovery.signal")?)
@@ -149,16 +155,17 @@ impl Server {
     }
 }
 
-/// The wait of recovery for one WAL segment.
+/// Tracks how long recovery has waited for one WAL segment.
 #[derive(Default)]
 struct SegmentWait {
     segment: String,
-    /// Polls that found it waiting, and restore_command not running.
+    /// Number of polls that found recovery waiting while restore_command was not running.
     idle: u32,
 }
 
 impl SegmentWait {
-    /// Takes account of a poll: the segment that is `wanted` now, and whether it is being fetched.
+    /// Records a poll, given the segment that is `wanted` and whether it is being fetched. Returns
+    /// true if the wait has timed out.
     fn is_over(&mut self, wanted: Option<&str>, fetches: bool) -> bool {
         let wanted = wanted.unwrap_or_default();
         if wanted != self.segment {
@@ -169,7 +176,8 @@ impl SegmentWait {
     }
 }
 
-/// `postgres: demo: startup recovering 000000010000000000000003`, with or without a cluster_name.
+/// Returns true for the title of the startup process, such as `postgres: demo: startup recovering
+/// 000000010000000000000003`. The cluster_name is optional.
 fn recovers(title: &str) -> bool {
     let title = title.trim_end_matches(['\0', ' ']);
     title.starts_with("postgres:")
@@ -199,7 +207,8 @@ mod tests {
         assert!(!(0..2 * polls).any(|_| wait.is_over(None, false)));
     }
 
-    /// A copy would wait without end for WAL that is gone for good, or be given up while it comes. Promise P5.
+    /// Otherwise a new replica would wait forever for WAL that is permanently gone, or be abandoned
+    /// while the WAL is arriving. Promise P5.
     #[tokio::test]
     async fn a_segment_is_missed_that_recovery_waits_for_in_vain() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -214,7 +223,7 @@ mod tests {
             let title = format!("postgres: demo: startup {doing} {segment}");
             let _startup = Process::start(&server, &title, script);
             let is_seen = async {
-                // The shell may not have begun its child yet.
+                // The shell may not have started its child yet.
                 while server.wanted_segment().await != wanted {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
@@ -238,7 +247,7 @@ mod tests {
         assert!(!recovers("postgres: demo: checkpointer "));
     }
 
-    /// PostgreSQL removes the signal files between the two.
+    /// PostgreSQL removes the signal files between restore_command and recovery_end_command.
     #[tokio::test]
     async fn the_signal_files_tell_which_command_recovery_waits_for() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -270,7 +279,8 @@ mod tests {
         assert_eq!(name(child), "sleep\n");
     }
 
-    /// Started as a primary before that, it would write on the timeline of the last leader. Promise P2.
+    /// If it were started as a primary before that, the server would write on the previous leader's
+    /// timeline. Promise P2.
     #[tokio::test]
     async fn a_timeline_has_begun_once_the_control_file_names_it() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -284,7 +294,7 @@ mod tests {
         assert_eq!(server.ended_on_new_timeline(3).await, Ok(false), "it is still a standby");
     }
 
-    /// An archive that brings one segment after the other does not hang; a pid may be used again.
+    /// An archive that delivers one segment after another is not hung, and a PID may be reused.
     #[tokio::test]
     async fn only_one_run_that_lasts_counts_as_hanging() {
         static LOOKS: AtomicU64 = AtomicU64::new(0);

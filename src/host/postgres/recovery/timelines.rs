@@ -1,11 +1,14 @@
-//! Numbers of timelines that a promotion skips, and history files that lead past them.
+//! Manages the timeline IDs that a promotion skips, and the history files that bridge them.
 //!
-//! A number that an earlier leader may have begun is never begun again (promise P2), so a promotion
-//! can skip some. In pg_wal each gets a file without parents: a running recovery passes it, and a
-//! replica that fetches histories one by one follows none of them. In the archive such a file would
-//! be taken for the newest timeline as long as the leader's own is missing; so there each gets a
-//! copy of the leader's history up to its number, and only after the leader's own history is there:
-//! a reader that finds one finds the whole history.
+//! A timeline ID that an earlier leader may have used is never used again (promise P2), so a
+//! promotion can skip IDs. Each skipped ID gets a placeholder history file without parents in
+//! pg_wal. A running recovery ignores it, and a replica that fetches histories one by one does not
+//! follow it.
+//!
+//! In the archive, such a placeholder would be mistaken for the newest timeline while the leader's
+//! history is missing. Each skipped ID is therefore archived as a copy of the leader's history up
+//! to that ID, and only after the leader's own history has been archived. A reader that finds one
+//! of these files thus finds the complete history.
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -22,32 +25,34 @@ use surus_pure::postgres::wal::timeline_history::{
 };
 use surus_pure::problem::{Problem, problem};
 
-/// Numbers below the leader's that are offered to the archive after a promotion, at most.
+/// Maximum number of timeline IDs below the leader's whose histories are archived after a
+/// promotion.
 const NUMBERS_MAX: usize = 64;
-/// The same where the server's own archiver has to do it: while that tries one that is refused, no WAL is archived.
+/// The same limit if the server's archiver is used. No WAL is archived while it retries a rejected
+/// file.
 const NUMBERS_BY_SERVER_MAX: usize = 8;
-/// Histories that are written into pg_wal in one turn: any other change of the data directory waits for its
-/// end, and commits with new synchronous_standby_names.
+/// Number of history files that are written to pg_wal per lock acquisition. All other changes to
+/// the data directory wait for that lock, as do commits that need a new synchronous_standby_names.
 const FILLED_AT_ONCE: u32 = 16;
-/// Limit for one run of archive_command, for a file of a few lines.
+/// Timeout for one run of archive_command on a file of a few lines.
 const ARCHIVE_MAX: Duration = Duration::from_secs(60);
-/// The same for the server's own archiver.
+/// The same timeout for the server's archiver.
 const BY_SERVER_MAX: Duration = Duration::from_secs(5);
 
-/// Outcome of archiving the histories below a leader's own.
+/// The result of archiving the histories below the leader's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Passage {
-    /// The leader's own history is not archived yet.
+    /// The leader's own history has not been archived yet.
     NotYet,
-    /// The archive has all of them, or this server does not archive.
+    /// The archive has all histories, or this server does not archive.
     Whole,
-    /// The leader's own history is gone from pg_wal. PostgreSQL asks for it whenever a replica is copied.
+    /// The leader's own history is missing from pg_wal. PostgreSQL needs it for every base backup.
     Lost,
-    /// The archive took no history for these numbers; with the last error.
+    /// The timeline IDs whose histories could not be archived, and the last error.
     Lacks(Vec<u32>, String),
 }
 
-/// Writes history files for all numbers between our timeline and the wanted one.
+/// Writes placeholder history files for all IDs between the current timeline and the wanted one.
 pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Result<(), Problem> {
     let mut next = own + 1;
     while files.is_there(&file(dir, next))? {
@@ -62,7 +67,7 @@ pub(crate) fn skip(dir: &Path, own: u32, wanted: u32, files: Files<'_>) -> Resul
     (next..wanted).try_for_each(|number| files.write(&file(dir, number), NO_WAY))
 }
 
-/// Name of a timeline's history file; its number is hexadecimal there.
+/// Returns the name of a timeline's history file, which contains the ID in hexadecimal.
 pub fn name(timeline: u32) -> String {
     format!("{timeline:08X}.history")
 }
@@ -75,11 +80,11 @@ const ARCHIVING: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
     pg_catalog.current_setting('archive_library', true), \
     pg_catalog.current_setting('archive_command')";
 
-/// Archiving method of a running server.
+/// The archiving method of a running server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Archiving {
     Off,
-    /// Archiving is on without a command or library: WAL waits.
+    /// Archiving is enabled without a command or library, so WAL accumulates.
     Waiting,
     /// archive_library, which only the server itself can call.
     Library,
@@ -87,7 +92,7 @@ pub enum Archiving {
 }
 
 impl Server {
-    /// Archiving method of the running server, by its settings.
+    /// Returns the archiving method of the running server according to its settings.
     pub async fn archiving(&self) -> Result<Archiving, Problem> {
         let rows = self.session("Surus archive").await?.rows(ARCHIVING).await?;
         let row = rows.first().ok_or("PostgreSQL did not say how it archives")?;
@@ -104,9 +109,9 @@ impl Server {
         self.data_dir.join("pg_wal")
     }
 
-    /// Removes the files that were written for a promotion that did not happen: PostgreSQL would
-    /// take the highest number for the newest timeline, and never start. Files below a real history
-    /// stay. Returns the removed numbers. Blocks.
+    /// Removes the placeholder files of a promotion that did not happen, and returns their timeline
+    /// IDs. PostgreSQL would otherwise treat the highest ID as the newest timeline and never start.
+    /// Placeholders below a real history are kept. This call blocks.
     pub fn remove_skipped(&self) -> Result<Vec<u32>, Problem> {
         let mut found = self.histories()?;
         found.sort_unstable_by_key(|(number, _)| std::cmp::Reverse(*number));
@@ -136,8 +141,9 @@ impl Server {
         Ok(found)
     }
 
-    /// True when PostgreSQL will never start on this copy: its recovery begins, or has to come, where the newest timeline
-    /// did not. PostgreSQL keeps that history in pg_wal before it refuses, and so refuses again. Blocks.
+    /// Returns true if PostgreSQL can never start on this copy, because its recovery starts at or
+    /// must reach a point that is not in the history of the newest timeline. PostgreSQL stores that
+    /// history in pg_wal before it fails, so every later start fails too. This call blocks.
     pub fn is_off_the_newest_way(
         &self,
         control: &Control,
@@ -157,8 +163,9 @@ impl Server {
             || end > Lsn(0) && leaves(control.min_recovery_timeline, Left::Standby { end }))
     }
 
-    /// Archives the histories below `timeline`, which this server leads, so that a recovery from
-    /// any older backup finds its way there; and writes missing ones into pg_wal for replicas.
+    /// Archives the histories below `timeline`, on which this server is the primary, so that
+    /// recovery from any older backup can reach it. Also writes missing histories to pg_wal for
+    /// replicas.
     pub async fn archive_way_to(
         &self,
         timeline: u32,
@@ -184,7 +191,8 @@ impl Server {
         if state != ArchiveState::Archived
             && let Err(problem) = self.archive_own_history(archiving, timeline).await
         {
-            // Without it a reader would take a skipped number for the newest timeline.
+            // Without the leader's history, a reader would mistake a skipped ID for the newest
+            // timeline.
             let skipped = (2..timeline).filter(|number| !led(*number));
             let lacks = std::iter::once(timeline).chain(skipped).collect();
             return Ok(Passage::Lacks(lacks, problem.into()));
@@ -197,8 +205,9 @@ impl Server {
             }
             match self.archive_history(archiving, (number, led(number)), &own).await {
                 Ok(()) => {}
-                // Its own leader archived it, and then what is before it, unless it ended in between: that is offered
-                // again, and refused where it is there.
+                // The leader of that timeline archived its history and then the earlier ones,
+                // unless it failed in between. They are offered again, and the archive rejects any
+                // that it already has.
                 Err(_) if led(number) => may_be_there = true,
                 Err(_) if may_be_there => {}
                 Err(problem) => {
@@ -210,10 +219,11 @@ impl Server {
         Ok(if lacks.is_empty() { Passage::Whole } else { Passage::Lacks(lacks, said) })
     }
 
-    /// Writes those of these histories that are missing into pg_wal: a replica on an old timeline asks
-    /// for each one up to ours, and stops at a missing one.
+    /// Writes the missing histories in `numbers` to pg_wal. A replica on an old timeline requests
+    /// each history up to the current one, and stops at the first that is missing.
     fn fill(&self, numbers: Range<u32>, (timeline, own): (u32, &str)) -> Result<(), Problem> {
-        // Since the last turn the data may have been rewound, and have come here by another way.
+        // Since the lock was last held, the data may have been rewound and have reached this
+        // timeline through a different history.
         if self.history_text(timeline)?.as_deref() != Some(own) {
             return Ok(());
         }
@@ -230,8 +240,8 @@ impl Server {
         Ok(())
     }
 
-    /// Archives the history of the timeline that this server leads, and notes that as PostgreSQL does, which
-    /// leaves it out where archiving was off when the timeline began.
+    /// Archives the history of this primary's timeline and marks it as done, as PostgreSQL would.
+    /// PostgreSQL skips it if archiving was off when the timeline started.
     async fn archive_own_history(
         &self,
         archiving: &Archiving,
@@ -243,8 +253,9 @@ impl Server {
         self.held.changing(move || server.files().write(&done, "")).await?
     }
 
-    /// Archives one history. The file of a skipped number, which no server on our way `led`, holds
-    /// our own history only while its archive_command runs.
+    /// Archives one history file. For a skipped ID, which is not an ancestor of the current
+    /// timeline, the placeholder is replaced with the leader's history only while archive_command
+    /// runs.
     async fn archive_history(
         &self,
         archiving: &Archiving,
@@ -252,7 +263,7 @@ impl Server {
         own: &str,
     ) -> Result<(), Problem> {
         let (path, way) = (file(&self.wal_dir(), number), before(own, number));
-        // A daemon that ended meanwhile has left our own history there.
+        // A daemon that exited during archiving may have left the leader's history in the file.
         let is_skipped = |text: String| is_no_way(&text) || !led && text == way;
         if !self.look_at_history(number).await?.is_none_or(is_skipped) {
             return self.archive_by(archiving, number).await;
@@ -265,13 +276,14 @@ impl Server {
         archived
     }
 
-    /// As [`Server::history_text`], off the reactor: the disk under a server that runs may hang.
+    /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
+    /// server may hang.
     async fn look_at_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
         let server = self.clone();
         blocking(move || server.history_text(timeline)).await?
     }
 
-    /// Archives the history of this number as it lies in pg_wal.
+    /// Archives the history file of a timeline as it is in pg_wal.
     async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
         match archiving {
             Archiving::Command(command) => self.archive(command, &name(number), ARCHIVE_MAX).await,

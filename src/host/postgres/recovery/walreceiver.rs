@@ -1,4 +1,4 @@
-//! The end of the process by which a standby receives WAL, and confirms it.
+//! Stops the WAL receiver, through which a standby receives and acknowledges WAL.
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -6,31 +6,34 @@ use rustix::process::Signal;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, problem};
 
-/// Pause between two looks.
+/// Polling interval.
 const STEP: Duration = Duration::from_millis(10);
-/// Limit for the process to end.
+/// Timeout for the WAL receiver to exit.
 const END_MAX: Duration = Duration::from_secs(5);
-/// Time from its first order to end after which it counts as one that does not react, and is killed: it could go on and
-/// confirm commits. PostgreSQL then ends all sessions and recovers anew. What the standby held counts all the same
-/// ([`Server::held_wal`]).
+/// Time after the first SIGTERM at which an unresponsive WAL receiver is killed, because it could
+/// resume and acknowledge commits. PostgreSQL then terminates all sessions and restarts recovery.
+/// The WAL that the standby had received is still taken into account ([`Server::held_wal`]).
 const REACTS_WITHIN: Duration = Duration::from_secs(3);
-/// Looks in a row that have to find no such process. Recovery may have asked for one in the moment in which it was
-/// told to read the files, and that one shows a little later.
+/// Number of consecutive polls that must find no WAL receiver. Recovery may have requested one just
+/// as the reload arrived, and that process appears slightly later.
 const LOOKS: u32 = 3;
 
-/// The upstream as a new statement sees it, and the process that receives WAL.
+/// Queries primary_conninfo as a new statement sees it, and the PID of the WAL receiver.
 const RECEIVER: &str = "SELECT pg_catalog.current_setting('primary_conninfo'),
     (SELECT pid FROM pg_catalog.pg_stat_activity WHERE backend_type = 'walreceiver' LIMIT 1)";
 
 impl Server {
-    /// Waits until a standby whose files name no upstream receives no WAL. Recovery itself ends the receiver only
-    /// when it needs more WAL, which a long query or a pause of replay may put off: so it is ended here.
+    /// Waits until a standby whose configuration has no upstream stops receiving WAL. Recovery only
+    /// stops the WAL receiver when it needs more WAL, which a long query or paused replay can
+    /// delay, so this function terminates it.
     ///
     /// # Errors
-    /// The files are not in force or the process has not ended in time, or PostgreSQL does not answer.
+    /// Returns an error if the configuration does not take effect, the process does not exit in
+    /// time, or PostgreSQL does not respond.
     pub async fn end_receiver(&self) -> Result<(), Problem> {
         let begun = Instant::now();
-        // A new one, though that takes its time: an older one may have read the files before the postmaster has.
+        // Open a new session despite the cost, because an existing backend may have reloaded the
+        // files before the postmaster did.
         let session = self.session("Surus detach").await?;
         let (mut absent, mut ordered) = (0, None);
         loop {
@@ -54,7 +57,8 @@ impl Server {
         }
     }
 
-    /// Signals a process of this server. One that has ended already is no failure.
+    /// Signals a child process of this server. It is not an error if the process has already
+    /// exited.
     async fn end_child(&self, pid: i32, signal: Signal) -> Result<(), Problem> {
         let Some(postmaster) = self.hold_postmaster().await? else { return Ok(()) };
         if let Some(child) = postmaster.child(pid)? {
@@ -64,7 +68,8 @@ impl Server {
     }
 }
 
-/// `ordered`: the time of the first order; `None`: there was none. A busy server may take seconds to show the process.
+/// Returns the next signal to send. `first_signal` is the time of the first signal, if any. The
+/// timeout starts only then, because a busy server may take seconds to report the process.
 fn next_order(ordered: &mut Option<Instant>) -> Signal {
     let reacts = ordered.get_or_insert_with(Instant::now).elapsed() < REACTS_WITHIN;
     if reacts { Signal::TERM } else { Signal::KILL }
@@ -79,8 +84,8 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{Process, answering};
 
-    /// Until PostgreSQL has read its files it may stream from the old leader again, and confirm commits that the next
-    /// one lacks. Promise P2.
+    /// Until PostgreSQL has reloaded its files, it may stream from the old leader again and
+    /// acknowledge commits that the next leader lacks. Promise P2.
     #[tokio::test]
     async fn a_standby_has_not_left_while_its_upstream_is_in_force() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -97,7 +102,8 @@ mod tests {
         assert_eq!(seen.load(Ordering::SeqCst), 8, "three more looks find no such process");
     }
 
-    /// A kill costs a healthy standby all its sessions, and its place among those that may lead until it has recovered.
+    /// SIGKILL terminates all sessions of a healthy standby, and makes it ineligible for leadership
+    /// until it has recovered.
     #[test]
     fn only_a_receiver_that_was_told_to_end_is_killed() {
         let mut ordered = None;
@@ -107,7 +113,7 @@ mod tests {
         assert!(next_order(&mut long_ago) == Signal::KILL);
     }
 
-    /// The pid that PostgreSQL has named may be another program's by now.
+    /// The PID that PostgreSQL reported may have been reused by another process.
     #[tokio::test]
     async fn only_a_process_of_this_server_is_ended() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,10 +1,10 @@
-//! Questions to another server: identity, timeline and history.
+//! Queries another server for its identity, timeline and history.
 //!
-//! Asked by IDENTIFY_SYSTEM and TIMELINE_HISTORY over a replication connection, because that is
-//! what a replication role may do with nothing but its default rights; the SQL functions with the
-//! same answers need a superuser. tokio-postgres cannot open such a connection, psql can, with
-//! every authentication method and TLS setting that the walreceiver itself would use; it comes
-//! in the same package as pg_basebackup.
+//! The queries are IDENTIFY_SYSTEM and TIMELINE_HISTORY over a replication connection, because a
+//! replication role can run them with its default privileges, whereas the equivalent SQL functions
+//! need a superuser. tokio-postgres cannot open such a connection, so psql is used. psql supports
+//! every authentication method and TLS setting of the WAL receiver, and ships in the same package
+//! as pg_basebackup.
 use std::time::Duration;
 
 use crate::postgres::Server;
@@ -18,17 +18,18 @@ use surus_pure::postgres::wal::timeline_history::{
 };
 use surus_pure::problem::{Problem, problem};
 
-/// SQLSTATEs: words may be in any language, codes are the same in all.
+/// SQLSTATE for an object in use. Codes are matched because messages may be in any language.
 const OBJECT_IN_USE: &str = "55006";
-/// With what follows it in a verbose message: a slot's name may have these digits, too.
+/// SQLSTATE for a duplicate object. It includes the colon that follows it in a verbose message,
+/// because a slot name may contain the same digits.
 const DUPLICATE_OBJECT: &str = "42710:";
-/// psql's exit code where no connection came about.
+/// psql's exit code for a failed connection.
 const NO_CONNECTION: i32 = 2;
-/// Limit for one run of psql, connecting included.
+/// Timeout for one run of psql, including the connection.
 const ANSWER: Duration = Duration::from_secs(10);
 
 impl Server {
-    /// The lineage of the server at `from`, asked as a replication user.
+    /// Queries the lineage of the server at `from` as a replication user.
     pub async fn lineage(&self, from: &Remote) -> Result<Lineage, Problem> {
         self.write_passfile(&from.passfile).await?;
         let answer = self.ask(from, "IDENTIFY_SYSTEM").run().await?.stdout;
@@ -42,7 +43,7 @@ impl Server {
         Ok(lineage)
     }
 
-    /// Identity and version of the server at `from`, and whether it accepts writes.
+    /// Queries the identity and version of the server at `from`, and whether it accepts writes.
     pub async fn probe(&self, from: &Remote) -> Result<Probe, Problem> {
         self.write_passfile(&from.passfile).await?;
         let questions =
@@ -51,8 +52,8 @@ impl Server {
         probed(&answer)
     }
 
-    /// Creates a physical slot on the server at `from` unless it exists; true when it was created.
-    /// The default rights of a replication role suffice.
+    /// Creates a physical slot on the server at `from` unless it exists, and returns true if it was
+    /// created. The default privileges of a replication role are sufficient.
     pub async fn ensure_remote_slot(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
         self.write_passfile(&from.passfile).await?;
         let create = format!("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL", identifier(slot));
@@ -65,8 +66,9 @@ impl Server {
         answer.successful(&name).map(|_| true)
     }
 
-    /// True when a client streams by this slot of the server at `from`. Found by trying to take it,
-    /// at a position that no server reaches: nothing is sent, and the slot stays as it is.
+    /// Returns true if a client is streaming through this slot on the server at `from`. The check
+    /// tries to acquire the slot at an LSN that no server reaches, so nothing is sent and the slot
+    /// is unchanged.
     pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
         self.write_passfile(&from.passfile).await?;
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
@@ -79,8 +81,8 @@ impl Server {
         Ok(said.contains(OBJECT_IN_USE))
     }
 
-    /// Compares the stopped cluster's history with that of `leader`. `replayed`: last known replay
-    /// position of a standby, where that is further than its control file says.
+    /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known
+    /// replay LSN of a standby, which may be ahead of its control file.
     pub async fn check_divergence(
         &self,
         leader: &Lineage,
@@ -96,8 +98,8 @@ impl Server {
             ));
         }
         let (timeline, end) = control.position();
-        // A signal file decides on the next start, the control file shows the last state. A fresh
-        // copy carries its source's control file, and recovers like a standby.
+        // A signal file only determines the next start, whereas the control file shows the last
+        // state. A fresh base backup has its source's control file, but recovers like a standby.
         let left = if !control.out_of_recovery() || found.backup_label.is_some() {
             Left::Standby { end: end.max(replayed.unwrap_or_default()) }
         } else if control.clean() {
@@ -109,14 +111,15 @@ impl Server {
         Ok(divergence(timeline, ours.as_deref(), left, leader))
     }
 
-    /// Checks whether this server was a primary on the timeline of `leader`, which accepts writes as well: a person
-    /// made one of them a primary. No history file tells the two apart, and pg_rewind finds nothing to do. The leader may
-    /// have left that timeline since, where ours was none that this member led on: `has_led` knows that by its number
-    /// and history.
+    /// Checks whether this server was a second primary on the timeline of `leader`, because an
+    /// operator promoted one of the two manually. No history file distinguishes them, and pg_rewind
+    /// finds nothing to do. The leader may since have left that timeline, provided that this member
+    /// never led on it; `has_led` determines that from the timeline ID and history.
     ///
-    /// A copy of the stopped leader's files has its control file, and has written nothing. It does not count before this
-    /// node has given it a number, which its first start does, nor as long as that start's signal file lies there. One
-    /// that is a standby again counts if it was seen to accept writes.
+    /// A copy of the stopped leader's files has the leader's control file but has written nothing.
+    /// It is ignored until this node has assigned it a copy ID at its first start, and as long as
+    /// the signal file of that start exists. A server that is a standby again is included if it was
+    /// observed accepting writes.
     pub async fn wrote_beside(
         &self,
         leader: &Lineage,
@@ -136,14 +139,16 @@ impl Server {
         }
     }
 
-    /// Checks whether the leader's timeline of our number is another one than ours, which a standby
-    /// that streams it does not notice; the text says how they differ.
+    /// Checks for a timeline ID collision, in which the leader's timeline has the same ID as the
+    /// local one but a different history. A streaming standby does not notice this. Returns a
+    /// description of the difference.
     pub async fn namesake(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
         let timeline = self.control().await?.position().0;
         Ok(timeline_history::namesake(timeline, self.own_history(timeline)?.as_deref(), leader))
     }
 
-    /// Parents of `timeline` by its history file; `None` where that is absent.
+    /// Returns the ancestors of `timeline` from its history file, or `None` if that file does not
+    /// exist.
     pub fn own_history(&self, timeline: u32) -> Result<Option<Vec<Switch>>, Problem> {
         let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
         self.files().read(&file)?.map(|text| timeline_history::parse(&text)).transpose()
@@ -154,7 +159,7 @@ impl Server {
     }
 
     fn ask_all(&self, from: &Remote, questions: &[&str]) -> Program {
-        // After a dead host of a list, half of the time remains for the next one.
+        // If one host in a list is dead, half of the time remains for the next.
         let connect_s = ANSWER.as_secs() / 2;
         let conninfo = format!("{} connect_timeout={connect_s} replication=true", from.conninfo);
         let program = self
@@ -170,18 +175,19 @@ impl Server {
     }
 }
 
-/// Answer of a server to a replication client.
+/// A server's response to a probe over a replication connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// System identifier, timeline and position; the history is not asked for and empty.
+    /// System identifier, timeline and LSN. The history is not queried and is empty.
     pub lineage: Lineage,
-    /// `server_version_num`: 150018 is 15.18.
+    /// `server_version_num`, such as 150018 for 15.18.
     pub server_version: u32,
-    /// True when `transaction_read_only` is off: out of recovery, and not read-only by default.
+    /// Whether `transaction_read_only` is off, which means that the server is out of recovery and
+    /// not read-only by default.
     pub accepts_writes: bool,
 }
 
-/// Parses the answers to the questions of [`Server::probe`], one a line.
+/// Parses the results of the queries of [`Server::probe`], one per line.
 pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
     let mut lines = answer.lines().map(str::trim).filter(|line| !line.is_empty());
     let lineage = identified(lines.next().unwrap_or_default())?;
@@ -192,7 +198,7 @@ pub(crate) fn probed(answer: &str) -> Result<Probe, Problem> {
     Ok(Probe { lineage, server_version, accepts_writes: read_only == "off" })
 }
 
-/// `system identifier|timeline|position|database`
+/// Parses the result of IDENTIFY_SYSTEM: `system identifier|timeline|position|database`.
 fn identified(answer: &str) -> Result<Lineage, Problem> {
     let wrong = || format!("IDENTIFY_SYSTEM was answered by `{}`", answer.trim());
     let mut fields = answer.trim().split('|');
@@ -210,7 +216,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{control_data, with_programs};
 
-    /// It is in use where the server says so; without an answer that is unknown.
+    /// A slot is in use only if the server reports that. Without a response, its state is unknown.
     #[tokio::test]
     async fn a_slot_is_busy_if_it_cannot_be_taken_for_that_reason() {
         let refused = |state: &str| format!("echo 'ERROR:  {state}' >&2; exit 1");
@@ -225,7 +231,7 @@ mod tests {
         }
     }
 
-    /// The copy would begin without it, and find its WAL gone.
+    /// Otherwise the base backup would start without a slot and find that its WAL has been removed.
     #[tokio::test]
     async fn a_slot_exists_where_the_server_says_so() {
         for (said, exists) in [("42710: it \"s\" exists", true), ("53400: no \"s42710\"", false)] {
@@ -237,8 +243,8 @@ mod tests {
         }
     }
 
-    /// It has the control file of its source: as a crashed primary it would be rewound or removed, and it only has to
-    /// recover.
+    /// Such a copy has its source's control file. As a crashed primary it would be rewound or
+    /// removed, although it only needs to recover.
     #[tokio::test]
     async fn a_copy_that_has_never_run_is_judged_as_a_standby() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,10 +1,13 @@
-//! Logical replication slots: made on a primary, copied to its replicas, moved there.
+//! Creates logical replication slots on a primary, copies them to replicas, and advances them
+//! there.
 //!
-//! Up to PostgreSQL 16 a slot cannot be made on a replica where the primary's stands. So its file is
-//! read from the primary, kept in the state directory, and put into place before the next start. With it
-//! goes the snapshot of the position at which it begins: PostgreSQL notes there which transactions were
-//! under way. Without that, decoding that begins there leaves out what is committed until they and all
-//! that were begun beside them have ended, and a consumer misses it without a word.
+//! Up to PostgreSQL 16, a slot cannot be created on a replica at the position of the primary's
+//! slot. The slot's state file is therefore read from the primary, staged in the state directory,
+//! and installed before the next start.
+//!
+//! The snapshot at the slot's restart LSN, in which PostgreSQL records the transactions in
+//! progress, is copied too. Without it, decoding from that LSN skips all commits until those
+//! transactions and all that overlap them have finished, and the consumer silently misses changes.
 use std::fs;
 use std::path::PathBuf;
 
@@ -24,18 +27,21 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 const NAME: &str = "Surus slots";
-/// Begins the names of the files in the state directory, each with a slot's state in Base64.
+/// Name prefix of the staged files in the state directory, each of which contains a slot's state in
+/// Base64.
 const STAGED: &str = "slot.";
-/// Stands in them before the snapshot, in Base64 too.
+/// Separator between the state and the Base64-encoded snapshot in a staged file.
 const SNAPSHOT: char = ':';
-/// Limit for one file of the primary: a snapshot has four bytes for each of its transactions.
+/// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
 const FILE_BYTES_MAX: u32 = 16 << 20;
 
 impl Server {
-    /// Creates a logical slot. Waits, without a time limit, until the transactions end that run now.
+    /// Creates a logical slot. Waits without a timeout until all current transactions have
+    /// finished.
     ///
     /// # Errors
-    /// PostgreSQL's: the database or the plugin does not exist, or wal_level is not logical.
+    /// Returns PostgreSQL's error, for example if the database or the plugin does not exist, or
+    /// wal_level is not logical.
     pub async fn create_logical_slot(&self, name: &str, of: &Decoding) -> Result<(), Problem> {
         let session = self.patient_session(&of.database).await?;
         let follows = self.version().await?.has(Feature::FAILOVER_SLOTS);
@@ -45,10 +51,10 @@ impl Server {
         session.run(&format!("SELECT {create}({name}, {plugin}{failover})")).await
     }
 
-    /// Moves a logical slot forwards; PostgreSQL reads all WAL on the way.
+    /// Advances a logical slot. PostgreSQL reads all WAL up to the target.
     ///
     /// # Errors
-    /// PostgreSQL's, among them that WAL is missing here.
+    /// Returns PostgreSQL's error, for example if required WAL is missing on this server.
     pub async fn advance_logical_slot(
         &self,
         name: &str,
@@ -60,10 +66,10 @@ impl Server {
         session.run(&format!("SELECT {advance}({}, '{to}')", literal(name))).await
     }
 
-    /// Drops a slot that no client uses now; true when none of this name is left.
+    /// Drops a slot unless a client is using it. Returns true if the slot no longer exists.
     ///
     /// # Errors
-    /// PostgreSQL's.
+    /// Returns PostgreSQL's error.
     pub async fn drop_slot(&self, name: &str) -> Result<bool, Problem> {
         let session = self.session(NAME).await?;
         session.run(&drop_statement(name)).await?;
@@ -76,18 +82,19 @@ impl Server {
         Ok(Session::open_patient(&to, NAME).await?)
     }
 
-    /// Reads the state of a slot of the server at `from`, for the next start of this standby; false
-    /// while the WAL that the slot needs is not here.
+    /// Reads the state of a slot from the server at `from` and stages it for the next start of this
+    /// standby. Returns false if the WAL that the slot needs is not available locally.
     ///
     /// # Errors
-    /// The server there does not answer, or the state could not be stored.
+    /// Returns an error if the source does not respond or the state could not be stored.
     pub async fn stage_slot(&self, from: &Connection, name: &str) -> Result<bool, Problem> {
         let session = Session::open(from, NAME).await?;
         let file = format!("pg_replslot/{name}/state");
         let Some(text) = file_of(&session, &file).await? else { return Ok(false) };
         let state = slot_state::parse(&bytes_of(&text)?)?;
         let snapshot = file_of(&session, &snapshot_file(state.restart_lsn)).await?;
-        // A new slot has none, and needs none. Else the slot has just moved on, and its last one is gone.
+        // A new slot has no snapshot and needs none. If the state has changed, the slot has just
+        // advanced and its previous snapshot was removed.
         if snapshot.is_none() && file_of(&session, &file).await?.as_ref() != Some(&text) {
             return Ok(false);
         }
@@ -108,7 +115,7 @@ impl Server {
         self.state_dir.join(format!("{STAGED}{name}"))
     }
 
-    /// True when the segment with this position is in pg_wal, on any timeline.
+    /// Returns true if pg_wal contains the segment with `lsn`, on any timeline.
     fn has_wal(&self, lsn: Lsn, segment_bytes: u64) -> Result<bool, Problem> {
         let wanted = file_name(0, lsn, segment_bytes);
         let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
@@ -118,12 +125,13 @@ impl Server {
         }))
     }
 
-    /// Puts the states that were read for `wanted` into place, as long as `most` slots are not
-    /// exceeded, and removes the others; returns the names. PostgreSQL must be stopped, and must be
-    /// started as a standby with `wal_level = logical`. Blocks.
+    /// Installs the staged slots that are in `wanted`, up to a total of `most` slots, and discards
+    /// the other staged files. Returns the names of the installed slots. PostgreSQL must be
+    /// stopped, and must then be started as a standby with `wal_level = logical`. This call blocks.
     ///
     /// # Errors
-    /// A file could not be written: the slots that are in place are whole.
+    /// Returns an error if a file could not be written. The slots that were already installed are
+    /// complete.
     pub fn install_slots(&self, wanted: &[String], most: usize) -> Result<Vec<String>, Problem> {
         let dir = self.data_dir.join("pg_replslot");
         let mut installed = Vec::new();
@@ -133,12 +141,13 @@ impl Server {
             let room = self.files().entries(&dir)?.len() < most;
             let there = self.files().is_there(&dir.join(name))?;
             let text = self.files().read(&staged)?.unwrap_or_default();
-            // First: one that cannot be put into place must not be tried at every start.
+            // Remove the staged file first, so that a slot that cannot be installed is not retried
+            // at every start.
             self.files().remove(&staged)?;
             if wanted.iter().any(|wanted| wanted == name) && room && !there {
                 let (state, snapshot) = text.split_once(SNAPSHOT).unwrap_or((text.as_str(), ""));
                 let state = bytes_of(state)?;
-                // First: no slot is to be there without it.
+                // Install the snapshot first, so that the slot never exists without it.
                 self.install_snapshot(&state, &bytes_of(snapshot)?)?;
                 self.install(name, &state)?;
                 installed.push(name.to_owned());
@@ -155,7 +164,8 @@ impl Server {
         self.files().write_bytes(&place, snapshot)
     }
 
-    /// PostgreSQL removes a directory that ends in `.tmp`, so that a slot is whole or not there.
+    /// Installs a slot atomically through a `.tmp` directory, which PostgreSQL removes if it is
+    /// left behind.
     fn install(&self, name: &str, bytes: &[u8]) -> Result<(), Problem> {
         slot_state::parse(bytes)?;
         let dir = self.data_dir.join("pg_replslot");
@@ -175,8 +185,9 @@ impl Server {
         files.sync_dir(&dir)
     }
 
-    /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the names of the
-    /// changed slots. SQL cannot change this flag, so PostgreSQL must be stopped. Blocks.
+    /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the names of
+    /// the changed slots. SQL cannot change this flag, so PostgreSQL must be stopped. This call
+    /// blocks.
     pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
         self.refuse_running()?;
         let (files, mut changed) = (self.files(), Vec::new());
@@ -193,11 +204,11 @@ impl Server {
         Ok(changed)
     }
 
-    /// True when a logical slot lies in the data directory: PostgreSQL does not start with it below
-    /// `wal_level = logical`. Blocks.
+    /// Returns true if the data directory contains a logical slot, in which case PostgreSQL only
+    /// starts with `wal_level = logical`. This call blocks.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    /// Returns an error if the directory cannot be read.
     pub fn has_logical_slots(&self) -> Result<bool, Problem> {
         for slot in self.files().entries(&self.data_dir.join("pg_replslot"))? {
             let bytes = self.files().read_bytes(&slot.join("state"))?.unwrap_or_default();
@@ -208,10 +219,10 @@ impl Server {
         Ok(false)
     }
 
-    /// True while clients run statements here, or hold a transaction open.
+    /// Returns true if a client is running a statement or has an open transaction.
     ///
     /// # Errors
-    /// PostgreSQL does not answer.
+    /// Returns an error if PostgreSQL does not respond.
     pub async fn is_busy(&self) -> Result<bool, Problem> {
         const BUSY: &str = "SELECT count(*) FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' \
             AND backend_type = 'client backend' AND application_name NOT LIKE 'Surus%'";
@@ -221,12 +232,12 @@ impl Server {
     }
 }
 
-/// The snapshot of the transactions that were under way at this position, below the data directory.
+/// Returns the path of the snapshot file for an LSN, relative to the data directory.
 fn snapshot_file(at: Lsn) -> String {
     format!("pg_logical/snapshots/{}.snap", at.to_string().replace('/', "-"))
 }
 
-/// A file below the server's data directory, in Base64; `None`: it is not there.
+/// Returns a file from the server's data directory in Base64, or `None` if it does not exist.
 async fn file_of(session: &Session, path: &str) -> Result<Option<String>, Problem> {
     let path = literal(path);
     let bytes = format!("pg_catalog.pg_read_binary_file({path}, 0, {FILE_BYTES_MAX}, true)");

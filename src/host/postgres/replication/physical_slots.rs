@@ -1,28 +1,28 @@
-//! Replication slots: created before a member needs them, moved with the leader's, dropped when
-//! nobody needs them.
+//! Manages physical replication slots: creates them before a member needs them, advances them with
+//! the leader's slots, and drops them when they are no longer needed.
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::cluster::slots::Step;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Outcome of a request for slots.
+/// The result of a request to change slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotChanges {
-    /// Names of slots that were created, or dropped and created again.
+    /// Names of slots that were created or recreated.
     pub created: Vec<String>,
     /// Names of slots that were dropped.
     pub dropped: Vec<String>,
-    /// Changes that failed, one sentence each; they are tried again with the next request.
+    /// One message for each failed change. These changes are retried with the next request.
     pub problems: Vec<String>,
 }
 
 impl Server {
-    /// Takes these steps with physical slots, and drops those named in `drop`. A slot that is in use
-    /// stays as it is. One that fails holds up no other.
+    /// Applies `steps` to physical slots and drops the slots in `drop`. An active slot is left
+    /// unchanged. A failure for one slot does not affect the other slots.
     ///
     /// # Errors
-    /// PostgreSQL does not answer: nothing was changed.
+    /// Returns an error if PostgreSQL does not respond, in which case nothing was changed.
     pub async fn change_slots(
         &self,
         steps: &[(String, Step)],
@@ -59,7 +59,7 @@ async fn take_step(session: &Session, name: &str, due: Step) -> Result<bool, Pro
     }
 }
 
-/// True when the statement changed something.
+/// Runs the statement and returns true if it changed something.
 async fn change(session: &Session, statement: &str) -> Result<bool, Problem> {
     Ok(!session.rows(statement).await?.is_empty())
 }
@@ -85,7 +85,8 @@ fn create_statement(name: &str) -> String {
     )
 }
 
-/// Advances a slot, unless it is in use by now or has gone further.
+/// Returns the statement that advances a slot, unless the slot has become active or is already
+/// further ahead.
 fn advance_statement(name: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_catalog.pg_replication_slot_advance(slot_name, '{to}') \

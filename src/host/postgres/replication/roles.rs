@@ -1,4 +1,5 @@
-//! The roles that replication and rewinding need: created or altered, their passwords never logged.
+//! Creates or alters the roles that replication and pg_rewind need, without logging their
+//! passwords.
 use postgres_protocol::password;
 
 use crate::postgres::Server;
@@ -6,18 +7,18 @@ use crate::postgres::client::session::{Session, identifier, literal};
 use surus_pure::config::Secret;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// A role as it is to be.
+/// The desired state of a role.
 #[derive(Clone, Debug)]
 pub struct Role {
-    /// Name of the role; an empty one is an error.
+    /// Name of the role, which must not be empty.
     pub name: String,
-    /// Password to set; `None` leaves it as it is.
+    /// Password to set, or `None` to leave it unchanged.
     pub password: Option<Secret>,
-    /// Attributes and grants that it gets.
+    /// Kind of role, which determines its attributes and grants.
     pub kind: RoleKind,
 }
 
-/// Purpose of a role, which decides on its attributes.
+/// Purpose of a role, which determines its attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleKind {
     Superuser,
@@ -26,8 +27,8 @@ pub enum RoleKind {
     Rewind,
 }
 
-/// Settings that keep this session out of logs and statistics views, and free of waits for
-/// standbys.
+/// Settings that keep this session's statements out of logs and statistics views, and prevent it
+/// from waiting for standbys.
 const QUIET: &str = "SET log_statement TO none; SET log_min_duration_statement TO -1; \
     SET log_min_duration_sample TO -1; SET log_duration TO off; \
     SET log_min_error_statement TO panic; SET track_activities TO off; \
@@ -43,9 +44,10 @@ const REWIND_FUNCTIONS: [&str; 4] = [
 ];
 
 impl Server {
-    /// Creates or alters each role in order. The server only ever sees password verifiers.
+    /// Creates or alters each role in order. Only password verifiers are sent to the server.
     pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
-        // A cluster that is being created, or was restored for hours, would be given up for one late login.
+        // Retry, so that one slow login does not abandon a bootstrap whose restore may have taken
+        // hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(QUIET).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
@@ -97,7 +99,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::answering;
 
-    /// PostgreSQL logs a statement that fails, with the verifier in it.
+    /// PostgreSQL logs a failed statement, including the password verifier.
     /// Spec: QC-24.
     #[tokio::test]
     async fn a_session_is_out_of_the_log_before_it_sends_passwords() {
@@ -129,7 +131,7 @@ mod tests {
         let text = statement("CREATE", &role, false);
         assert!(text.starts_with("CREATE ROLE \"rep\"\"l\" WITH REPLICATION LOGIN PASSWORD"));
         assert!(text.contains("SCRAM-SHA-256$") && !text.contains("hunter2"));
-        let hash = "'md5b22df6b22021bb8a6746804cb4c055bf'"; // of `hunter2` and the name
+        let hash = "'md5b22df6b22021bb8a6746804cb4c055bf'"; // MD5 of `hunter2` and the role name
         assert!(statement("ALTER", &role, true).contains(hash));
     }
 }

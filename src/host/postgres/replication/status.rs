@@ -1,4 +1,4 @@
-//! The monitoring query: all facts about a running server in one answer.
+//! The monitoring query, which returns all facts about a running server in one row.
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,12 +12,13 @@ use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// One statement for PostgreSQL 13 to 18. Functions that recovery forbids stand behind a CASE. Once
-/// nothing streams, the control file may be a timeline behind the WAL that was received and
-/// replayed: the names of the WAL files show it.
+/// A single statement for PostgreSQL 13 to 18. Functions that are not allowed during recovery are
+/// guarded by a CASE. When nothing is streaming, the control file may be one timeline behind the
+/// WAL that was received and replayed, so the timeline is also taken from the WAL file names.
 ///
-/// It is prepared with the first question of a session: to plan it takes four times as long as to run it, and a change of
-/// the leader waits for several answers. No view of all settings is read, which would take longer still.
+/// The statement is prepared by the first query of a session, because planning takes four times as
+/// long as execution and a leader change waits for several results. It does not read the view of
+/// all settings, which would be slower still.
 const FACTS: &str = r#"
 PREPARE surus_facts AS
 WITH here AS (SELECT pg_catalog.pg_is_in_recovery() AS rec),
@@ -73,10 +74,10 @@ SELECT here.rec AS in_recovery,
         FROM pg_catalog.pg_stat_replication) AS replication
 FROM here;
 EXECUTE surus_facts"#;
-/// Each later question of that session.
+/// The statement for every later query of the same session.
 const FACTS_AGAIN: &str = "EXECUTE surus_facts";
 
-/// Keeps one connection open and asks over it; a login that is refused is tried again with a pause.
+/// Queries the server over a persistent connection. A refused login is retried with backoff.
 #[derive(Default)]
 pub struct Monitor {
     connection: Connection,
@@ -90,21 +91,24 @@ struct Refused {
     pause: Duration,
 }
 
-/// Pause after a refused login, doubled with each refusal from the first value to the second.
+/// Backoff after a refused login. It doubles with each refusal, from the minimum to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Monitor {
-    /// Asks once; a connection that turns out to be lost is opened again once. Bounded by about
-    /// 5 s, where `to` gives a statement no more time. Where that is not what it was, the old connection is closed.
+    /// Queries the facts once, and reconnects once if the connection was lost. Takes at most about
+    /// 5 s, unless `to` has a longer statement timeout. If `to` has changed, the old connection is
+    /// closed.
     ///
     /// # Errors
-    /// [`Refusal`]; within the pause after a refused login the same one again.
+    /// Returns a [`Refusal`]. During the backoff after a refused login, the same refusal is
+    /// returned again.
     pub async fn facts(&mut self, to: &Connection) -> Result<SqlFacts, Refusal> {
         if self.connection != *to {
             *self = Monitor { connection: to.clone(), ..Monitor::default() };
         }
-        // Taken out: after a failure or a cancellation a half-read session is not used again.
+        // Take the session out, so that a partially read session is not reused after a failure or
+        // cancellation.
         if let Some(session) = self.session.take() {
             match ask(&session, FACTS_AGAIN).await {
                 Ok(facts) => {
@@ -121,8 +125,8 @@ impl Monitor {
         Ok(facts)
     }
 
-    /// The connection over which the last answer came, while it is open. Whoever shares it leaves no transaction open
-    /// and changes no setting.
+    /// Returns the session of the last successful query, if it is still open. The caller must not
+    /// leave a transaction open or change a setting.
     pub fn session(&self) -> Option<Arc<Session>> {
         self.session.clone().filter(|session| !session.is_closed())
     }
@@ -188,7 +192,7 @@ fn list<R: serde::de::DeserializeOwned, T>(
     Some(rows.into_iter().map(convert).collect())
 }
 
-/// Row of pg_replication_slots, as far as this version has its columns.
+/// A row of pg_replication_slots. Some columns do not exist in older versions.
 #[derive(Deserialize)]
 struct SlotRow {
     slot_name: String,
@@ -209,7 +213,8 @@ struct SlotRow {
     failover: bool,
 }
 
-/// The slots, without the copies that PostgreSQL has only begun (from version 17 on): it drops them at a promotion.
+/// Parses the slots, excluding those whose synchronization has only started (PostgreSQL 17 and
+/// later). PostgreSQL drops such slots at promotion.
 fn slots(text: Option<&str>) -> Option<Vec<Slot>> {
     let rows: Vec<SlotRow> = list(text, |row| row)?;
     let lasting = rows.into_iter().filter(|row| !(row.synced && row.temporary));
@@ -235,7 +240,7 @@ impl From<SlotRow> for Slot {
     }
 }
 
-/// Row of pg_stat_replication: a superuser sees every column, other roles get nulls.
+/// A row of pg_stat_replication. A superuser sees every column; other roles get nulls.
 #[derive(Deserialize)]
 struct WalsenderRow {
     usename: Option<String>,
@@ -278,7 +283,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::refusing;
 
-    /// Older versions lack some columns, and other roles than a superuser get nulls.
+    /// Older versions lack some columns, and roles other than a superuser get nulls.
     #[test]
     fn slots_and_standbys_are_read_as_postgresql_shows_them() {
         let slots = json!([
@@ -314,7 +319,7 @@ mod tests {
         assert_eq!(none, Some(Vec::new()));
     }
 
-    /// A longer one would leave the node blind for minutes after the cause is gone.
+    /// A longer backoff would leave the node without facts for minutes after the cause is fixed.
     #[tokio::test]
     async fn the_pause_after_refused_logins_has_a_bound() {
         let mut monitor = Monitor { connection: refusing("28P01").await, ..Monitor::default() };

@@ -6,52 +6,55 @@ use crate::postgres::client::session::Session;
 use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::problem::{Problem, problem};
 
-/// Pause between two polls whether the commit waits.
+/// Interval for polling whether the test commit is waiting.
 const STEP: Duration = Duration::from_millis(5);
-/// Longest pause between two test commits.
+/// Maximum interval between two test commits.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const NAMES: &str = "SELECT pg_catalog.current_setting('synchronous_standby_names')";
-/// The smallest transaction that waits for a standby; its cancellation is not logged.
+/// The smallest transaction that waits for a standby. Its cancellation is not logged.
 const COMMIT: &str = "SET synchronous_commit TO on; SET log_min_messages TO error; \
     SELECT pg_catalog.pg_logical_emit_message(true, 'surus', '')";
-/// The same, which waits for none: standbys report once they have it.
+/// The same transaction without waiting. Standbys send a status report once they have received it.
 const LOCAL_COMMIT: &str = "SET synchronous_commit TO local; \
     SELECT pg_catalog.pg_logical_emit_message(true, 'surus', '')";
 const IS_ANY_WAITING: &str =
     "SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'SyncRep')";
-/// Reports that are asked for, at most, until no commit waits.
+/// Maximum number of standby status reports that are triggered to release waiting commits.
 const REPORTS_MAX: usize = 10;
-/// On a standby: the number below which every transaction is that it has replayed. NULL on a primary.
+/// Queries, on a standby, a transaction ID above all transactions that it has replayed. Returns
+/// NULL on a primary.
 const NEXT_TRANSACTION: &str = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN \
     pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot()) END";
-/// Transactions that are looked at, at most; where there were more, some have surely ended.
+/// Maximum number of transactions to examine. If there were more, some are assumed to have
+/// committed.
 const TRANSACTIONS_MAX: u32 = 10_000;
 
 impl Server {
-    /// True when `synchronous_standby_names` is empty or names only the placeholder: no standby can
-    /// have confirmed a commit.
+    /// Returns true if `synchronous_standby_names` is empty or contains only the placeholder, so
+    /// that no standby can have acknowledged a commit.
     pub async fn may_wait_for_nobody(&self) -> Result<bool, Problem> {
         let names = self.session("Surus reload").await?.value(NAMES).await?;
         Ok(names.is_none_or(|names| waits_for_nobody(&names)))
     }
 
-    /// The number that the next transaction has at least, if this standby is promoted now.
+    /// Returns a lower bound for the ID of the next transaction if this standby is promoted now.
     ///
     /// # Errors
-    /// It does not answer, or is no standby.
+    /// Returns an error if the server does not respond or is not a standby.
     pub async fn next_transaction(&self) -> Result<u64, Problem> {
         let next = self.session("Surus promote").await?.value(NEXT_TRANSACTION).await?;
         next.and_then(|next| next.parse().ok()).ok_or_else(|| "it is no standby".into())
     }
 
-    /// Ends the waiting of commits that the standbys of new names have already.
+    /// Releases waiting commits that the newly listed synchronous standbys have already received.
     ///
-    /// PostgreSQL looks at them when a standby reports (SyncRepReleaseWaiters in its syncrep.c), and one that has
-    /// everything does that every 10 s (wal_receiver_status_interval): clients hung for that time after a change of
-    /// leader. New WAL has it report at once.
+    /// PostgreSQL only checks waiting commits when a standby sends a status report
+    /// (SyncRepReleaseWaiters in syncrep.c). A caught-up standby does so every 10 s
+    /// (wal_receiver_status_interval), so clients would hang for that long after a leader change.
+    /// New WAL makes the standby report immediately.
     ///
     /// # Errors
-    /// PostgreSQL does not answer.
+    /// Returns an error if PostgreSQL does not respond.
     pub async fn release_waiting(&self) -> Result<(), Problem> {
         let session = self.session("Surus commit").await?;
         for _ in 0..REPORTS_MAX {
@@ -64,18 +67,21 @@ impl Server {
         Ok(())
     }
 
-    /// Returns when commits are seen to wait. `synchronous_standby_names` must name no existing
-    /// standby. True: until then no transaction from the number `first` on has ended with a commit.
+    /// Waits until commits are observed to wait for a synchronous standby.
+    /// `synchronous_standby_names` must not name an existing standby. Returns true if no
+    /// transaction with an ID of `first` or higher has committed until then.
     ///
-    /// One that waits for a standby has not ended, and shows as one in progress. One that waited in
-    /// vain and was cancelled has ended, although its client was told so.
+    /// A transaction that is waiting for a standby is reported as in progress. A transaction whose
+    /// wait was canceled is treated as committed, although its client was notified of the
+    /// cancellation.
     ///
-    /// A setting that is shown is not yet in force: backends ask a flag in shared memory that only
-    /// the checkpointer sets, once it reads its files again, and it may hang in a flush for as long
-    /// as the disk does (SyncRepUpdateSyncStandbysDefined in PostgreSQL's syncrep.c).
+    /// The setting can be visible before it is in effect. Backends check a flag in shared memory
+    /// that only the checkpointer sets when it reloads the configuration, and the checkpointer may
+    /// be blocked in a flush for as long as the disk hangs (SyncRepUpdateSyncStandbysDefined in
+    /// PostgreSQL's syncrep.c).
     ///
     /// # Errors
-    /// Commits do not wait within `timeout`, or PostgreSQL does not answer.
+    /// Returns an error if commits do not wait within `timeout`, or PostgreSQL does not respond.
     pub async fn await_commits_wait(
         &self,
         timeout: Duration,
@@ -97,8 +103,8 @@ impl Server {
     }
 }
 
-/// Commits, and watches whether that waits; a commit that waits is cancelled. `None`: it did not wait.
-/// Else whether no transaction from `first` on had ended with a commit by then.
+/// Runs a test commit, and cancels it if it waits. Returns `None` if it did not wait, and otherwise
+/// whether no transaction from `first` on had committed by then.
 async fn waits(
     watcher: &Session,
     committer: &Session,
@@ -113,13 +119,14 @@ async fn waits(
             Err(_) => return Ok(None),
         },
     };
-    // Not before: an end that is ordered here must not look like one that came by itself.
+    // Cancel only after the check, so that the canceled test commit is not mistaken for a client's
+    // commit.
     watcher.run(&format!("SELECT pg_catalog.pg_cancel_backend({pid})")).await?;
     Ok(Some(seen))
 }
 
-/// Returns when that commit waits: whether by then no transaction from `first` on had ended with a commit.
-/// Our own would count once it is cancelled.
+/// Waits until the test commit is waiting, and returns whether no transaction from `first` on had
+/// committed by then. The test commit itself would be included once it is canceled.
 async fn seen_waiting(watcher: &Session, pid: &str, first: Option<u64>) -> Result<bool, Problem> {
     let event = format!("SELECT wait_event FROM pg_catalog.pg_stat_activity WHERE pid = {pid}");
     while watcher.value(&event).await?.as_deref() != Some("SyncRep") {
@@ -129,7 +136,8 @@ async fn seen_waiting(watcher: &Session, pid: &str, first: Option<u64>) -> Resul
     Ok(watcher.value(&none_ended(first)).await?.as_deref() == Some("t"))
 }
 
-/// Asks whether no transaction from `first` on has ended with a commit, or was prepared for one.
+/// Returns the query that checks that no transaction from `first` on has been committed or
+/// prepared.
 fn none_ended(first: u64) -> String {
     format!(
         "SELECT CASE WHEN next - {first} > {TRANSACTIONS_MAX} THEN false ELSE NOT EXISTS (

@@ -1,12 +1,13 @@
-//! WAL that only this server could archive: handed over before anything removes it, or kept beside
-//! the data.
+//! Archives or preserves the WAL that only this server can archive, before anything removes it.
 //!
-//! A primary keeps a finished segment until archive_command took it (`.ready`). Once it is a
-//! standby, PostgreSQL leaves archiving to the new leader and removes the segment; the new leader
-//! counts what it received as archived. So before a stopped primary becomes anything else, its
-//! archive_command is run for all that waits, as PostgreSQL would; what it does not take is copied
-//! to `<data_dir>.unarchived` and offered again later. An archive that was away for long leaves more
-//! than a disk can hold twice: then nothing is copied, and a cluster that goes gives its files away.
+//! A primary keeps a completed segment until archive_command has succeeded for it (`.ready`). Once
+//! the server is a standby, PostgreSQL leaves archiving to the new leader and removes the segment,
+//! while the new leader treats the WAL that it received as already archived.
+//!
+//! Before a stopped primary changes its role, its archive_command is therefore run for all waiting
+//! files, as PostgreSQL would do. Files that fail are copied to `<data_dir>.unarchived` and retried
+//! later. After a long archive outage, the disk may not have space for a second copy. In that case
+//! nothing is copied, and a cluster that is about to be removed has its files moved instead.
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
@@ -23,51 +24,54 @@ use crate::postgres::recovery::timelines::Archiving;
 use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Limit for one run of archive_command, within the whole time.
+/// Timeout for one run of archive_command, within the overall timeout.
 const ONE_MAX: Duration = Duration::from_secs(30);
-/// Least limit for one run where the files can be kept: an archive that hangs does not hold up the node.
+/// Minimum timeout for one run if the files can be preserved instead. A short timeout keeps a hung
+/// archive from blocking the node.
 const ONE_MIN: Duration = Duration::from_secs(3);
-/// Refusals in a row after which the archive counts as failed.
+/// Number of consecutive failures after which the archive is treated as unavailable.
 const REFUSALS_MAX: u32 = 2;
-/// Limit for copying one file aside.
+/// Timeout for preserving one file.
 const COPY_MAX: Duration = Duration::from_secs(120);
 
-/// Copies under another name first: a file with the right name is complete and on disk.
+/// Script that copies to a temporary name first, so that a file with the final name is always
+/// complete and durable.
 const KEEP: &str = r#"set -e
 rm -f -- "$2"/*.part
 cp -p -- "$1" "$2/$3.part"
 sync -- "$2/$3.part" 2>/dev/null || sync
 mv -- "$2/$3.part" "$2/$3""#;
 
-/// Outcome of handing waiting files to the archive.
+/// The result of archiving the waiting files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Handed {
-    /// Names of files that the archive took, in the order of their runs.
+    /// Names of the files that were archived, in processing order.
     pub archived: Vec<String>,
-    /// Names of files that the archive did not take, in the order of their turns.
+    /// Names of the files that were not archived, in processing order.
     pub left: Vec<String>,
-    /// Reason why the first of `left` was not taken; empty where none is left or time ran out.
+    /// Error for the first file in `left`. Empty if no file is left or time ran out.
     pub problem: String,
 }
 
-/// The files in pg_wal that are kept elsewhere.
+/// What happens to the files in pg_wal when they are preserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Originals {
-    /// They are needed still: they are copied.
+    /// The files are still needed, so they are copied.
     Stay,
-    /// The cluster is removed next: they are moved where that is possible, which takes no room.
+    /// The cluster is about to be removed, so the files are moved if possible, which needs no free
+    /// space.
     Go,
 }
 
-/// Sorts into PostgreSQL's order: histories first, then the oldest. No other name than those of
-/// PostgreSQL's own files reaches a shell.
+/// Sorts names in PostgreSQL's archiving order: histories first, then the oldest. Names that are
+/// not WAL file names are dropped, so that they never reach a shell.
 fn in_order(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| wal::is_file_name(name));
     names.sort_by_key(|name| (!name.ends_with(".history"), name.clone()));
     names
 }
 
-/// True when two files have the same content.
+/// Returns true if two files have the same contents.
 fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     let mut one = BufReader::new(File::open(one)?);
     let mut other = BufReader::new(File::open(other)?);
@@ -92,28 +96,29 @@ fn names_in(files: Files, dir: &Path, suffix: &str) -> Result<Vec<String>, Probl
 }
 
 impl Server {
-    /// Names of files that wait for archive_command. Blocks.
+    /// Returns the names of the files that are waiting to be archived. This call blocks.
     pub fn waiting_for_archive(&self) -> Result<Vec<String>, Problem> {
         names_in(self.files(), &self.status_dir(), ".ready")
     }
 
-    /// Directory of files that the archive did not take.
+    /// Returns the directory of the files that could not be archived.
     pub fn unarchived_dir(&self) -> PathBuf {
         procfs::beside(&self.data_dir, ".unarchived")
     }
 
-    /// Names of files kept in [`Server::unarchived_dir`]. Blocks.
+    /// Returns the names of the files preserved in [`Server::unarchived_dir`]. This call blocks.
     pub fn kept_for_archive(&self) -> Result<Vec<String>, Problem> {
         names_in(self.files(), &self.unarchived_dir(), "")
     }
 
-    /// Directory of PostgreSQL's notes on what waits for the archive, and what it has.
+    /// Returns the directory of PostgreSQL's archive status files.
     pub(crate) fn status_dir(&self) -> PathBuf {
         self.data_dir.join("pg_wal/archive_status")
     }
 
-    /// Runs archive_command for the `waiting` files of a stopped server, and marks those that it
-    /// took as archived. Stops after two refusals in a row, after one run that hangs, and after `at_most`.
+    /// Runs archive_command for the `waiting` files of a stopped server, and marks each success as
+    /// archived. Gives up after two consecutive failures, after one run that times out, or after
+    /// `timeout`.
     pub async fn hand_to_archive(
         &self,
         command: &str,
@@ -155,7 +160,7 @@ impl Server {
         self.held.changing(move || server.note_archived(&name)).await?
     }
 
-    /// Notes that the archiver has nothing more to do with this file, if it waits. Blocks.
+    /// Marks a waiting file as archived, so that the archiver ignores it. This call blocks.
     pub(crate) fn note_archived(&self, name: &str) -> Result<(), Problem> {
         let status = self.status_dir().join(name);
         let named = |end: &str| procfs::beside(&status, end);
@@ -168,13 +173,13 @@ impl Server {
         }
     }
 
-    /// Copies or moves files from pg_wal to [`Server::unarchived_dir`] and marks them as archived: from
-    /// then on Surus offers them to the archive. Files that are gone from pg_wal are only marked.
-    /// Before the first one is moved the data directory counts as one that is being emptied.
+    /// Copies or moves files from pg_wal to [`Server::unarchived_dir`] and marks them as archived,
+    /// after which Surus is responsible for archiving them. Files that are missing from pg_wal are
+    /// only marked. Before the first file is moved, the data directory is marked as being removed.
     ///
     /// # Errors
-    /// No room for all of them, where nothing is changed, or no permission: the file that is named stays
-    /// as it was.
+    /// Returns an error without changing anything if there is not enough space for all files. On a
+    /// permission error, the file named in the error is left unchanged.
     pub async fn keep_unarchived(
         &self,
         files: &[String],
@@ -182,7 +187,8 @@ impl Server {
     ) -> Result<PathBuf, Problem> {
         let dir = self.unarchived_dir();
         let server = self.clone();
-        // The mark of a move that was begun says what is to be kept: it stays, and so do the files.
+        // The marker of an interrupted move records that the cluster must be preserved, so leave
+        // both the marker and the files in place.
         let is_moving = blocking(move || server.begun_move()).await??.is_some();
         let moves = originals == Originals::Go && !is_moving && self.shares_disk_with(&dir);
         if !moves {
@@ -215,8 +221,9 @@ impl Server {
         Ok(dir)
     }
 
-    /// Renames a file that was kept under this name before and is not the same: an earlier cluster in this place had
-    /// its own, and no archive may have that. Blocks.
+    /// Renames a previously preserved file that has the same name but different contents. It
+    /// belongs to an earlier cluster in this location, and may not be in any archive. This call
+    /// blocks.
     fn spare_kept(&self, source: &Path, kept: &Path) -> Result<(), Problem> {
         let files = self.files();
         if !files.is_there(kept)? || self.are_equal(source, kept)? {
@@ -224,7 +231,7 @@ impl Server {
         }
         let mut number = 1;
         let spared = loop {
-            // No name of PostgreSQL's: the archive is not offered it.
+            // This is not a valid WAL file name, so the file is never archived.
             let free = procfs::beside(kept, &format!(".{number}"));
             if !files.is_there(&free)? {
                 break free;
@@ -237,7 +244,7 @@ impl Server {
         Ok(())
     }
 
-    /// True when these files have the same content. Blocks.
+    /// Returns true if the two files have the same contents. This call blocks.
     pub(crate) fn are_equal(&self, one: &Path, other: &Path) -> Result<bool, Problem> {
         self.files().by_account(|| is_same(one, other)).context(other.display())
     }
@@ -255,7 +262,7 @@ impl Server {
         program.args(words).timeout(COPY_MAX).run().await.map(drop)
     }
 
-    /// True when files of pg_wal can be renamed into the directory `dir`, which may be absent.
+    /// Returns true if files in pg_wal can be renamed into `dir`, which need not exist.
     fn shares_disk_with(&self, dir: &Path) -> bool {
         let device = |path: &Path| self.files().at(path, || Ok(fs::metadata(path)?.dev())).ok();
         let wal = device(&self.data_dir.join("pg_wal"));
@@ -277,7 +284,8 @@ impl Server {
         ))
     }
 
-    /// Creates a directory beside the data, as PostgreSQL's account where that one may write.
+    /// Creates a directory next to the data directory, as the PostgreSQL OS user if that user has
+    /// write access.
     async fn make_beside(&self, dir: &Path) -> Result<(), Problem> {
         let seen = self.files().at(dir, || fs::symlink_metadata(dir));
         if seen.is_ok_and(|meta| meta.is_dir()) {
@@ -291,8 +299,9 @@ impl Server {
         make_data_dir(dir, self.run_as.as_ref())
     }
 
-    /// The directory of kept files, seen from the data directory as PostgreSQL's own files are: commands write that
-    /// before the path. The whole path where a symbolic link stands between the two.
+    /// Returns the directory of the preserved files relative to the data directory, like the paths
+    /// that PostgreSQL passes, because some commands prepend the data directory. Returns the
+    /// absolute path if a symlink makes the relative path wrong.
     fn way_to_kept(&self) -> PathBuf {
         let dir = self.unarchived_dir();
         let way = Path::new("..").join(dir.file_name().unwrap_or_default());
@@ -301,8 +310,8 @@ impl Server {
         if there.is_some() && real(&self.data_dir.join(&way)) == there { way } else { dir }
     }
 
-    /// Name of the note that a kept file waits, as PostgreSQL has it for its own: an archiver that works ahead
-    /// (pgBackRest's archive-async) looks for it beside the file.
+    /// Returns the path of the `.ready` file for a preserved file. An asynchronous archiver
+    /// (pgBackRest's archive-async) expects it in `archive_status` next to the file, as in pg_wal.
     fn kept_status(&self, name: &str) -> PathBuf {
         self.unarchived_dir().join(format!("archive_status/{name}.ready"))
     }
@@ -318,10 +327,13 @@ impl Server {
         Ok(())
     }
 
-    /// Offers the kept files to the archive, oldest first; removes those that it took. A server that crashed may have
-    /// archived one without noting it, which many a command refuses for ever: the next ones are offered all the same,
-    /// until refusals have taken `refused_max`. Then `last` names the file at which that was so, and the next offer
-    /// begins behind it. Without a command the running server takes them, which has to be a primary.
+    /// Archives the preserved files, oldest first, and removes each file that succeeds. Without an
+    /// archive_command, the running server archives them and must be a primary.
+    ///
+    /// A crashed server may have archived a file without recording that, and many commands then
+    /// reject the file forever. A failure therefore does not stop the later files until failures
+    /// have taken `refused_max` in total. `last` is then set to the current file, and the next call
+    /// resumes after it.
     pub async fn offer_kept(
         &self,
         archiving: &Archiving,
@@ -331,7 +343,7 @@ impl Server {
         let (server, mut handed) = (self.clone(), Handed::default());
         let look = move || {
             let kept = server.kept_for_archive()?;
-            server.note_kept(&kept).ok(); // most archivers do without it
+            server.note_kept(&kept).ok(); // most archivers do not need these files
             Ok::<_, Problem>((kept, server.way_to_kept()))
         };
         let (mut kept, way) = blocking(look).await??;
@@ -350,7 +362,8 @@ impl Server {
             match taken {
                 Ok(()) => {
                     let server = self.clone();
-                    // A note without its file would have the archiver fail at it for ever.
+                    // Remove the status file first, because the archiver would fail forever on a
+                    // status file without its WAL file.
                     let gone = [self.kept_status(&name), self.unarchived_dir().join(&name)];
                     let remove =
                         move || gone.iter().try_for_each(|path| server.files().remove(path));
@@ -374,7 +387,8 @@ impl Server {
         if handed.left.is_empty() {
             let dir = self.unarchived_dir();
             for dir in [dir.join("archive_status"), dir] {
-                self.files().at(&dir, || fs::remove_dir(&dir)).ok(); // whatever else lies there stays
+                // a directory with other files is kept
+                self.files().at(&dir, || fs::remove_dir(&dir)).ok();
             }
         }
         Ok(handed)

@@ -1,22 +1,24 @@
-//! PostgreSQL's notes on which WAL waits for the archive, where they are missing: it does not flush them, so that a
-//! power cut takes the last ones, and a full disk may have no room for a new one.
+//! Recreates missing archive status files. PostgreSQL does not fsync these files, so a power
+//! failure can lose the most recent ones, and a full disk can prevent their creation.
 //!
-//! A primary makes them again with a later checkpoint. One that becomes a standby does not, and no other node archives
-//! that WAL: each backup from before would end there.
+//! A primary recreates them at a later checkpoint. A primary that becomes a standby does not, and
+//! no other node archives that WAL, so recovery from any earlier backup would stop at the gap.
 use std::collections::BTreeSet;
 
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
-    /// Names of the finished segments of the last timeline whose notes are missing, the oldest first. Those from before
-    /// its first note do not count: this server did not archive then. Blocks.
+    /// Returns the names of the completed segments on the latest timeline that have no status file,
+    /// oldest first. Segments older than the timeline's first status file are ignored, because this
+    /// server was not archiving then. This call blocks.
     ///
     /// # Errors
-    /// pg_wal cannot be read.
+    /// Returns an error if pg_wal cannot be read.
     pub fn segments_without_note(&self) -> Result<Vec<String>, Problem> {
         let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        // A file that cannot be read is passed over: for it the operator may have ordered a new copy.
+        // Skip unreadable files, because they may be the reason why the operator requested a
+        // reinitialization.
         let last = all.iter().rev().find_map(|path| self.segment(path).ok().flatten());
         let Some(last) = last else { return Ok(Vec::new()) };
         let [_, last] = last.files_from(last.begin);
@@ -25,7 +27,7 @@ impl Server {
         let notes = notes.iter().filter_map(|note| note.file_stem()?.to_str());
         let noted: BTreeSet<&str> = notes.filter(|name| is_on_it(name)).collect();
         let Some(first) = noted.first().copied() else { return Ok(Vec::new()) };
-        // There may be many thousands: no further one is opened.
+        // There may be many thousands of segments, so no further file is opened.
         let is_lost = |name: &str| {
             let is_finished = name.len() == last.len() && name > first && name < last.as_str();
             is_finished && is_on_it(name) && !noted.contains(name)
@@ -34,10 +36,10 @@ impl Server {
         Ok(names.filter(|name| is_lost(name)).map(str::to_owned).collect())
     }
 
-    /// Notes that these segments wait for the archive, as PostgreSQL does. Blocks.
+    /// Creates a `.ready` file for each segment, as PostgreSQL does. This call blocks.
     ///
     /// # Errors
-    /// A note cannot be written.
+    /// Returns an error if a status file cannot be written.
     pub fn note_waiting(&self, segments: &[String]) -> Result<(), Problem> {
         let dir = self.status_dir();
         self.files().make_dir(&dir).context(dir.display())?;
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::write_segment;
 
-    /// The archive lacked it for ever where its server had lost its power, and became a standby.
+    /// Such a segment would never be archived if its server lost power and then became a standby.
     #[test]
     fn a_finished_segment_without_a_note_is_found() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -71,7 +73,7 @@ mod tests {
         assert_eq!(server.waiting_for_archive(), Ok(names[2..4].to_vec()));
     }
 
-    /// For a bad block in its WAL a node could neither be rewound nor get a new copy.
+    /// Otherwise a bad block in its WAL would prevent both rewinding and reinitializing the node.
     #[test]
     fn a_segment_that_cannot_be_read_keeps_no_other_waiting() {
         let dir = tempfile::tempdir().expect("a directory");

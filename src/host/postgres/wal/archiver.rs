@@ -1,7 +1,9 @@
-//! Files that the running server archives by its own archiver: no other program can call its archive_library.
+//! Archives files through the running server's archiver, because no other process can call its
+//! archive_library.
 //!
-//! The archiver takes histories first, then the oldest segment, and nothing before that is taken. So what it refuses is
-//! withdrawn; by the next life of the daemon, or the next start, where this one had no time for it.
+//! The archiver handles history files first and then the oldest segment, and does not continue
+//! until that file is archived. A request that the library rejects is therefore withdrawn. If this
+//! daemon exits first, the next run of the daemon or the next server start withdraws it.
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,31 +14,33 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Pause between two looks for a file that waits.
+/// Polling interval for a file that is waiting to be archived.
 const STEP: Duration = Duration::from_millis(20);
-/// Content of our notes that a file waits. PostgreSQL's own are empty.
+/// Contents of the `.ready` files that Surus writes. PostgreSQL's are empty.
 const OURS: &str = "surus\n";
-/// Held while the archiver has a file of ours: other notes of ours are of an earlier life.
+/// Held while the archiver has a request from this daemon. Any other `.ready` file written by Surus
+/// is from an earlier run.
 static GIVEN: Mutex<()> = Mutex::const_new(());
-/// Name of a copy that is not complete yet. PostgreSQL removes such a file when it starts.
+/// Name of an incomplete copy. PostgreSQL removes such a file at startup.
 const DRAFT: &str = "xlogtemp.surus";
 const WRITTEN: &str = "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn())";
 
-/// A file's way into the archive, by PostgreSQL's notes.
+/// The archiving state of a file, according to PostgreSQL's status files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArchiveState {
-    /// Nothing is noted.
+    /// There is no status file.
     Unknown,
     Waiting,
     Archived,
 }
 
 impl Server {
-    /// Has the running server archive a file of pg_wal within `at_most`, which is to be longer than PostgreSQL's three
-    /// tries, one a second. What the library refuses is withdrawn.
+    /// Asks the running server to archive a file in pg_wal within `at_most`, which should exceed
+    /// the time of PostgreSQL's three attempts at one-second intervals. The request is withdrawn if
+    /// the library rejects the file.
     ///
     /// # Errors
-    /// No server runs, or the library does not take the file.
+    /// Returns an error if no server is running or the library does not archive the file.
     pub(crate) async fn archive_by_server(
         &self,
         file: &str,
@@ -49,25 +53,29 @@ impl Server {
         if taken.is_err() {
             let (server, name) = (self.clone(), file.to_owned());
             self.held.changing(move || server.withdraw(&name)).await??;
-            // After three refusals the archiver rests for a minute.
+            // Wake the archiver, which sleeps for a minute after three failures.
             self.reload().await.ok();
         }
         taken
     }
 
-    /// As [`Server::archive_by_server`], for a file that is kept beside the data of a primary. A segment that is gone
-    /// from pg_wal is put back, until PostgreSQL's next checkpoints remove it.
+    /// Like [`Server::archive_by_server`], for a file that was preserved next to a primary's data.
+    /// A segment that is no longer in pg_wal is copied back, and PostgreSQL's next checkpoints
+    /// remove it again.
     ///
     /// # Errors
-    /// Also, the server is a standby, or has not written as far yet, or has no room; or pg_wal still has another file
-    /// of that name; or it is a history, whose number may be that of another one.
+    /// Also returns an error if:
+    /// - the server is a standby or has not yet written that far;
+    /// - there is not enough free space;
+    /// - pg_wal still contains a different file with that name;
+    /// - the file is a history file, whose timeline ID may collide with another.
     pub(crate) async fn archive_kept_by_server(
         &self,
         file: &str,
         at_most: Duration,
     ) -> Result<(), Problem> {
         let written = self.session("Surus archive").await?.value(WRITTEN).await?;
-        // PostgreSQL would take a later segment for one that it had set aside for its next WAL.
+        // PostgreSQL would mistake a later segment for one that it preallocated for future WAL.
         if file.ends_with(".history") || written.is_none_or(|written| *file >= *written) {
             return Err(problem!("{file} is not of the WAL that this server has written"));
         }
@@ -76,10 +84,11 @@ impl Server {
         self.archive_by_server(file, at_most).await
     }
 
-    /// Withdraws what an earlier life of the daemon has left to the archiver of the running server.
+    /// Withdraws the requests that an earlier run of the daemon left for the running server's
+    /// archiver.
     ///
     /// # Errors
-    /// The notes cannot be read, or one cannot be removed.
+    /// Returns an error if the status files cannot be read or removed.
     pub(crate) async fn withdraw_left(&self) -> Result<(), Problem> {
         let _none_is_given = GIVEN.lock().await;
         let server = self.clone();
@@ -89,7 +98,8 @@ impl Server {
         Ok(())
     }
 
-    /// The same while no server runs, or none is to be woken; false where nothing was left. Blocks.
+    /// Withdraws all of Surus's requests without waking the archiver. Returns false if there were
+    /// none. This call blocks.
     pub(crate) fn withdraw_all(&self) -> Result<bool, Problem> {
         let mut left = self.waiting_for_archive()?;
         left.retain(|file| {
@@ -100,7 +110,7 @@ impl Server {
         Ok(!left.is_empty())
     }
 
-    /// A file's way into the archive, as it is noted now.
+    /// Returns the current archiving state of a file.
     pub(crate) async fn archive_state(&self, file: &str) -> Result<ArchiveState, Problem> {
         let (server, file) = (self.clone(), file.to_owned());
         blocking(move || {
@@ -114,7 +124,7 @@ impl Server {
         .await?
     }
 
-    /// Waits until the archiver has noted that it took the file. A reload wakes it.
+    /// Wakes the archiver with a reload, and waits until it has marked the file as archived.
     async fn until_taken(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
         self.reload().await?;
         let begun = Instant::now();
@@ -138,7 +148,8 @@ impl Server {
 
     fn ask_archiver(&self, file: &str) -> Result<(), Problem> {
         self.withdraw_all()?;
-        // PostgreSQL may remove a segment that has this note, whatever else is noted.
+        // PostgreSQL may remove a segment that has a `.done` file, even if it also has a `.ready`
+        // file.
         self.files().remove(&self.archive_note(file, "done"))?;
         self.files().write(&self.archive_note(file, "ready"), OURS)
     }
@@ -146,7 +157,7 @@ impl Server {
     fn withdraw(&self, file: &str) -> Result<(), Problem> {
         match file.ends_with(".history") {
             true => self.files().remove(&self.archive_note(file, "ready")),
-            // PostgreSQL itself would give a segment without any note to its archiver.
+            // PostgreSQL would archive a segment that has no status file.
             false => self.note_archived(file),
         }
     }
@@ -156,7 +167,8 @@ impl Server {
         let (kept, draft, place) =
             (self.unarchived_dir().join(file), wal.join(DRAFT), wal.join(file));
         if self.files().is_there(&place)? {
-            // That one would be archived, and the kept one removed for it.
+            // Otherwise the file in pg_wal would be archived instead, and the preserved file
+            // removed.
             return match self.are_equal(&kept, &place)? {
                 true => Ok(()),
                 false => Err(problem!("it waits until the other {file} in pg_wal is gone")),
@@ -177,7 +189,8 @@ mod tests {
     use super::*;
     use crate::postgres::testing::Process;
 
-    /// PostgreSQL archived its own in place of the kept one, which was removed for that. Promise P4.
+    /// Otherwise PostgreSQL would archive its own segment instead of the preserved one, which would
+    /// then be removed. Promise P4.
     #[test]
     fn a_kept_segment_is_no_other_one_of_its_name() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -190,7 +203,8 @@ mod tests {
         }
     }
 
-    /// Without it a restore to `latest` ended before each skipped number. One that stays refused keeps all WAL waiting.
+    /// Without the history file, a restore to `latest` stops before each skipped timeline ID. A
+    /// file that keeps being rejected would block the archiving of all WAL.
     #[tokio::test]
     async fn a_file_is_taken_by_the_server_or_withdrawn() {
         let takes = "mv a.history.ready a.history.done";

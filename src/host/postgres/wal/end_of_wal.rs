@@ -1,5 +1,5 @@
-//! The end of the WAL in a data directory. A control file does not say how far a server that crashed had written, and a
-//! standby says what it has received only while it streams.
+//! Finds the end of the WAL in a data directory. The control file does not show how far a crashed
+//! server had written, and a standby reports what it has received only while it is streaming.
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -13,48 +13,55 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 
-/// Part of pg_waldump's answer where nothing was written behind a position.
+/// Part of pg_waldump's message if no WAL follows an LSN.
 const NOTHING_FOLLOWS: &str = "could not find a valid record";
 
-/// Failures to read the beginning of a segment that PostgreSQL has just renamed, removed or made.
+/// Errors from reading the header of a segment that PostgreSQL has just renamed, removed or
+/// created.
 const NOT_WRITTEN: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::UnexpectedEof];
 
-/// Limit for reading a whole segment, which may have 1 GB.
+/// Timeout for reading a complete segment, which may be as large as 1 GB.
 const SEGMENT_MAX: Duration = Duration::from_secs(120);
 
-/// Bytes before the last segment that are read with it. A record belongs where it lies if it names the one before it;
-/// the first that is read may be an old one, left in a file that is used again. No segment is smaller, and few records
-/// are longer.
+/// Number of bytes before the last segment that are read with it. A record is only known to be
+/// valid if it links to its predecessor, so the first record that is read may be stale data in a
+/// recycled file. No segment is smaller than this, and few records are larger.
 const OVERLAP: u64 = 1 << 20;
 
 impl Server {
-    /// The end of a timeline's WAL, and the number of commits from `begin` on. Changes nothing.
+    /// Returns the end of a timeline's WAL, and the number of commits from `begin` on. Does not
+    /// modify anything.
     ///
     /// # Errors
-    /// The WAL at `begin` is gone, or pg_waldump cannot run.
+    /// Returns an error if the WAL at `begin` has been removed or pg_waldump cannot be run.
     pub async fn wal_from(&self, timeline: u32, begin: Lsn) -> Result<(Lsn, u64), Problem> {
         let server = self.clone();
         let last = blocking(move || server.last_segment()).await??;
-        // pg_waldump would wait five seconds for the next file, which PostgreSQL has not begun.
+        // pg_waldump would wait five seconds for the next file, which PostgreSQL has not created.
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
         }
         printed(self.waldump(timeline, begin).timeout(SEGMENT_MAX), (timeline, begin)).await
     }
 
-    /// The end of the WAL that a standby holds, which has replayed it up to `replayed`. Reads little more than the last
-    /// segment: PostgreSQL flushes each before it begins the next, and answers only when it has replayed what was
-    /// copied with the data. Changes nothing.
+    /// Returns the end of the WAL on a standby that has replayed up to `replayed`. Does not modify
+    /// anything.
+    ///
+    /// Little more than the last segment has to be read. PostgreSQL flushes each segment before it
+    /// starts the next, and accepts connections only after it has replayed the WAL that came with
+    /// the base backup.
     ///
     /// # Errors
-    /// pg_wal cannot be read, pg_waldump cannot run, or no record begins in the last segment.
+    /// Returns an error if pg_wal is unreadable, pg_waldump cannot be run, or no record starts in
+    /// the last segment.
     pub async fn held_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
         let server = self.clone();
         let found = blocking(move || server.last_segment()).await??;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
-        // The segment before it ends with nothing where PostgreSQL has left it early, as for archive_timeout.
+        // The end of the previous segment is empty if PostgreSQL switched segments early, for
+        // example because of archive_timeout.
         for begin in [before, last.begin] {
             if let Some(end) = self.end_of_wal(begin, last).await? {
                 return Ok(end);
@@ -66,11 +73,12 @@ impl Server {
         }
     }
 
-    /// The end of the WAL up to the end of this segment; `None`: no record begins at `begin` or after it.
+    /// Returns the end of the WAL up to the end of segment `last`, or `None` if no record starts at
+    /// or after `begin`.
     async fn end_of_wal(&self, begin: Lsn, last: Segment) -> Result<Option<Lsn>, Problem> {
-        // The files are named: else pg_waldump takes the size of a segment from any of them, also from an empty one,
-        // and waits five seconds for the next. Only the last record is printed, by another run: there may be a hundred
-        // thousand.
+        // Name the files explicitly. Otherwise pg_waldump takes the segment size from an arbitrary
+        // file, even an empty one, and waits five seconds for the next. There may be a hundred
+        // thousand records, so only the last is printed, by a second run.
         let quiet = self.waldump(last.timeline, begin).arg("--quiet").args(last.files_from(begin));
         let output = quiet.timeout(SEGMENT_MAX).run_any(&mut |_, _| true).await?;
         let said = quoted(&output.tail);
@@ -93,8 +101,8 @@ impl Server {
             .timeout(TOOL_TIMEOUT)
     }
 
-    /// The last segment in pg_wal that is written, at least in part, and the position to read it from, which may lie in
-    /// the one before. Blocks.
+    /// Returns the last segment in pg_wal that is at least partly written, and the LSN at which to
+    /// start reading, which may be in the previous segment. This call blocks.
     fn last_segment(&self) -> Result<Option<(Lsn, Segment)>, Problem> {
         let files = self.files().entries(&self.data_dir.join("pg_wal"))?;
         let mut written = files.iter().rev().filter_map(|path| self.segment(path).transpose());
@@ -105,7 +113,8 @@ impl Server {
         Ok(Some((Lsn(last.begin.0.saturating_sub(overlap)), last)))
     }
 
-    /// The segment in this file; `None`: it holds none, or waits for its use.
+    /// Returns the segment in this file, or `None` if the file is not a segment or has not been
+    /// used yet.
     pub(crate) fn segment(&self, path: &Path) -> Result<Option<Segment>, Problem> {
         let name = path.file_name().and_then(|name| name.to_str());
         let Some(name) = name.filter(|name| name.len() == 24) else { return Ok(None) };
@@ -117,7 +126,8 @@ impl Server {
     }
 }
 
-/// Runs pg_waldump, which prints the WAL of a timeline from a position on; returns its end, and the number of commits.
+/// Runs a pg_waldump command that prints the WAL of a timeline from an LSN on. Returns the end of
+/// the WAL and the number of commits.
 async fn printed(program: Program, (timeline, begin): (u32, Lsn)) -> Result<(Lsn, u64), Problem> {
     let (mut end, mut commits) = (begin, 0);
     let mut on_line = |_, line: &str| {
@@ -128,7 +138,8 @@ async fn printed(program: Program, (timeline, begin): (u32, Lsn)) -> Result<(Lsn
     };
     let output = program.run_any(&mut on_line).await?;
     let said = quoted(&output.tail);
-    // Wherever WAL ends, it ends with an error; one that was killed has not come that far.
+    // pg_waldump always reports an error at the end of the WAL. If it was killed, it did not get
+    // that far.
     if output.code < 0 {
         return Err(problem!("pg_waldump was killed at {end}{said}"));
     }
@@ -138,7 +149,8 @@ async fn printed(program: Program, (timeline, begin): (u32, Lsn)) -> Result<(Lsn
     Ok((end, commits))
 }
 
-/// The first bytes of a file. Opened without blocking: a pipe in its place would never answer.
+/// Reads the header of a file. It is opened in non-blocking mode, because opening a FIFO would
+/// block forever.
 fn head(path: &Path) -> io::Result<[u8; HEAD_BYTES]> {
     let mut file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     let mut head = [0; HEAD_BYTES];
@@ -151,7 +163,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
 
-    /// By their number a person decides whether the data of a former leader may go.
+    /// The operator uses this count to decide whether the data of a former leader can be discarded.
     #[tokio::test]
     async fn of_all_records_only_commits_are_counted() {
         let dir = tempfile::tempdir().expect("a directory");

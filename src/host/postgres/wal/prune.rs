@@ -1,9 +1,10 @@
-//! Room on the disk of pg_wal for a node that rejoins.
+//! Frees space in pg_wal for a node that rejoins the cluster.
 //!
-//! A primary whose disk was full has filled it with WAL as a rule: for a slot without a client, or an archive that was
-//! away. WAL must not be removed by hand, so the node would stay out. But most of it is not read again: crash recovery
-//! begins at the last checkpoint, and so does pg_rewind where the leader has that checkpoint, too. pg_rewind removes
-//! such files itself, after it has fetched the leader's.
+//! When a primary's disk is full, the cause is usually WAL retained for an inactive slot or an
+//! unavailable archive. WAL must not be removed manually, so the node would stay out of the
+//! cluster. Most of that WAL is never read again: crash recovery starts at the last checkpoint, and
+//! so does pg_rewind if the leader has that checkpoint too. pg_rewind removes such files itself,
+//! but only after it has fetched the leader's WAL.
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,11 +17,11 @@ use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Size of a segment unless initdb was told another one.
+/// Default WAL segment size, which initdb can override.
 const SEGMENT_BYTES: u64 = 16 << 20;
 const SIZE: &str = "SELECT sum(size)::text FROM pg_catalog.pg_ls_waldir()";
 
-/// Bytes of WAL that a server keeps; 0 where it does not say.
+/// Returns the size in bytes of the WAL that a server retains, or 0 if it cannot be queried.
 pub async fn wal_of(to: &Connection) -> u64 {
     let ask = async {
         let session = Session::open(to, "Surus size").await?;
@@ -36,13 +37,15 @@ pub async fn wal_of(to: &Connection) -> u64 {
 }
 
 impl Server {
-    /// Makes room on the disk of pg_wal. Where `wanted` bytes do not fit, WAL from before the last checkpoint goes,
-    /// unless it waits for the archive, as `waiting` does without a note. `parted`: position at which our WAL parts
-    /// from the leader's; all of it stays where the last checkpoint lies behind that. Precondition: PostgreSQL is
-    /// stopped.
+    /// Frees space on the file system of pg_wal. PostgreSQL must be stopped.
+    ///
+    /// If `wanted` bytes do not fit, removes the WAL from before the last checkpoint, except
+    /// segments that are waiting to be archived. `waiting` lists such segments that have no status
+    /// file. `divergence` is the LSN at which the local WAL diverges from the leader's; nothing is
+    /// removed unless the last checkpoint precedes it.
     ///
     /// # Errors
-    /// A repair does not fit all the same.
+    /// Returns an error if there is still not enough space for a repair.
     pub async fn make_room_for_wal(
         &self,
         wanted: u64,
@@ -63,8 +66,9 @@ impl Server {
         self.held.changing(make).await?
     }
 
-    /// False where no further segment of WAL fits on the disk: a promotion begins one, and PostgreSQL would end in it.
-    /// True where the disk does not say. Blocks.
+    /// Returns false if there is no space for another WAL segment. A promotion creates one, and
+    /// PostgreSQL would crash doing so. Returns true if the free space is unknown. This call
+    /// blocks.
     pub fn fits_a_segment(&self) -> bool {
         let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
         let Ok(room) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
@@ -86,7 +90,7 @@ impl Server {
         waiting.extend(self.waiting_for_archive()?);
         let is_old = |path: &&PathBuf| {
             let name = name_of(path);
-            // Behind the timeline stands the number of the segment.
+            // The segment number follows the timeline ID.
             let is_before = is_segment(name) && name.get(8..) < first.get(8..);
             is_before && !waiting.iter().any(|file| file == name)
         };
@@ -106,7 +110,7 @@ fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// True for a whole segment's name: no other has 24 characters.
+/// Returns true for the name of a complete segment. No other WAL file name has 24 characters.
 fn is_segment(name: &str) -> bool {
     name.len() == 24 && wal::is_file_name(name)
 }
@@ -116,7 +120,8 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{Process, control_data, with_programs};
 
-    /// The last checkpoint of these data is at 0/3000060, and recovery from it begins in the third segment.
+    /// The last checkpoint of this cluster is at 0/3000060, so recovery starts in the third
+    /// segment.
     #[tokio::test]
     async fn wal_that_is_not_read_goes_where_the_disk_is_short() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -142,12 +147,12 @@ mod tests {
         assert!(wal.join("00000002.history").exists());
     }
 
-    /// Without it a crashed primary could not be recovered, nor rewound. Promise P4.
+    /// Without this WAL, a crashed primary could be neither recovered nor rewound. Promise P4.
     #[tokio::test]
     async fn wal_that_recovery_begins_with_stays() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut control = control_data("in production");
-        // Segments of 64 MB, and a checkpoint that ended in the one behind that in which it began.
+        // 64 MB segments, and a checkpoint record in the segment after its redo point.
         for (usual, here) in
             [("16777216", "67108864"), ("0/3000028", "0/5000028"), ("0/3000060", "0/8000060")]
         {

@@ -16,8 +16,8 @@ use surus_pure::problem::{Problem, ResultExt};
 const DRAFT: &str = "xlogtemp.surus";
 
 impl Server {
-    /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch there,
-    /// and a record of the old timeline begins at that position.
+    /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch at that
+    /// LSN and a record of the old timeline starts there.
     pub(crate) async fn fork_at(&self, replayed: Lsn) -> Result<Option<Fork>, Problem> {
         let server = self.clone();
         let Some(fork) = blocking(move || server.switch_at(replayed)).await?? else {
@@ -56,7 +56,7 @@ impl Server {
 
     fn has_record_at(&self, fork: Fork, segment_bytes: u64) -> Result<bool, Problem> {
         let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
-        // A record begins with its length (`xl_tot_len`).
+        // A record starts with its length (`xl_tot_len`).
         let (mut length, offset) = ([0; 4], wal::record_offset(fork.switch.at, segment_bytes));
         match self.files().at(&path, || open(&path)?.read_exact_at(&mut length, offset)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -77,7 +77,8 @@ impl Server {
         self.files().remove(&draft)?;
         let created = self.files().below(&dir, || {
             write_prefix(&old, &draft, shared_bytes, segment_bytes)?;
-            // Unlike a rename, a link never replaces a segment that the WAL receiver has just made.
+            // Unlike a rename, a hard link never replaces a segment that the WAL receiver has just
+            // created.
             match fs::hard_link(&draft, &new) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
                 linked => linked,

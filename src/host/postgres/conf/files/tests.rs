@@ -71,7 +71,7 @@ fn the_base_is_kept_once() {
     assert_eq!(base, "first");
 }
 
-/// What an operator changed in /etc had no effect any more, as files had taken the place of the links.
+/// If regular files replaced the symlinks, the operator's changes in /etc would have no effect.
 #[test]
 fn links_to_an_operators_files_stay_in_force() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -101,7 +101,7 @@ fn links_to_an_operators_files_stay_in_force() {
     assert_eq!(read(&at("pg_hba.conf")), "# new\n");
 }
 
-/// Tools that keep /etc tidy remove what they did not write.
+/// Configuration management tools remove files in /etc that they did not write.
 #[test]
 fn an_original_that_was_removed_comes_back() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -117,7 +117,8 @@ fn an_original_that_was_removed_comes_back() {
     assert_eq!(base, "shared_buffers = 1GB\n");
 }
 
-/// A copy of a Debian server did not start: its original includes `conf.d`, which no copy brings along.
+/// Debian's original configuration includes `conf.d`, which a base backup does not contain, so the
+/// replica would not start.
 #[test]
 fn what_is_included_and_missing_is_left_out_of_a_spare_copy() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -132,7 +133,8 @@ fn what_is_included_and_missing_is_left_out_of_a_spare_copy() {
     assert_eq!(base, spare.replace("include_dir = 'conf.d'\n", ""));
 }
 
-/// An original was lost that had the usual name before, with all that stood in it. Rule PR-8.
+/// An original that was stored under the default name must not be lost when the name changes. Rule
+/// PR-8.
 #[test]
 fn what_stands_under_the_usual_name_counts_until_there_is_another() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -151,7 +153,8 @@ fn what_stands_under_the_usual_name_counts_until_there_is_another() {
     assert!(text.contains("include 'main.base.conf'"), "{text}");
 }
 
-/// initdb wants an empty directory, so that it could not be made before, and no cluster was created.
+/// initdb requires an empty data directory, so the configuration directory can only be created
+/// afterwards.
 #[test]
 fn a_configuration_directory_within_the_data_is_created() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -164,7 +167,8 @@ fn a_configuration_directory_within_the_data_is_created() {
     assert!(!server.data_dir.exists(), "it would look like a copy");
 }
 
-/// A new cluster had neither the time zone nor the text search of its locale. Source: patroni/patroni#720, #3334.
+/// Otherwise a new cluster loses its time zone and the text search configuration of its locale.
+/// Source: patroni/patroni#720, #3334.
 #[test]
 fn what_initdb_has_set_counts_where_the_files_lie_elsewhere() {
     let base = |initdbs: &str| {
@@ -198,7 +202,8 @@ fn nobody_else_reads_a_secret() {
     }
 }
 
-/// Debian's `psql` looks up the port in /etc as its caller; pg_hba.conf may hold passwords.
+/// Debian's `psql` reads the port from /etc as the calling user, whereas pg_hba.conf may contain
+/// passwords.
 #[test]
 fn files_stay_readable_for_those_who_could_read_them() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -221,7 +226,7 @@ fn files_stay_readable_for_those_who_could_read_them() {
     assert_eq!(fs::metadata(spare).expect("there").permissions().mode() & 0o777, 0o600);
 }
 
-/// Some backup tools leave out the usual names.
+/// Some backup tools exclude the standard file names.
 /// Spec: PR-6.
 #[test]
 fn copies_of_the_files_lie_in_the_data_directory() {
@@ -234,7 +239,8 @@ fn copies_of_the_files_lie_in_the_data_directory() {
     assert_eq!(server.write_conf_files(&files), Ok(false), "nothing is new");
 }
 
-/// Settings that ALTER SYSTEM or a backup tool has written there win over our files.
+/// Settings that ALTER SYSTEM or a backup tool wrote to postgresql.auto.conf override the generated
+/// files.
 #[test]
 fn settings_of_recovery_go_unless_they_are_to_be_kept() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -257,7 +263,8 @@ fn settings_of_recovery_go_unless_they_are_to_be_kept() {
     assert_eq!(conf, format!("# ours\ndata_directory = {data_dir}\n"));
 }
 
-/// With the older synchronous_standby_names, commits would pass that the log counts on.
+/// With the older synchronous_standby_names, commits could complete without the synchronous
+/// replication that the Raft log relies on.
 #[test]
 fn files_that_were_begun_earlier_are_old_once_newer_are_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");

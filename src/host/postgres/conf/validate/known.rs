@@ -1,5 +1,5 @@
-//! Finds the refusals that a trial in a scratch directory cannot show, or that must also be found
-//! where a start cannot be tried.
+//! Finds invalid entries that a trial in a scratch directory cannot detect, or that must also be
+//! detected when no trial start is possible.
 use std::fs;
 
 use super::Refusal;
@@ -47,7 +47,8 @@ fn missing_file(server: &Server, rule: &Entry) -> Option<String> {
     Some(format!("{} does not exist", missing.display()))
 }
 
-/// The recursion only begins once the directive is in the real file, so a trial does not show it.
+/// Returns true if the entry includes postgresql.conf or its directory. A trial cannot detect this,
+/// because the recursion only occurs once the directive is in the real file.
 fn includes_itself(server: &Server, entry: &Entry) -> bool {
     let real = |path: &std::path::Path| server.files().by_account(|| fs::canonicalize(path)).ok();
     is_include(entry)

@@ -22,13 +22,13 @@ use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_setting
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Serialises the trials, which use the same directory.
+/// Serializes trials, because they all use the same directory.
 static TURNS: Mutex<()> = Mutex::const_new(());
 const LIMIT: Duration = Duration::from_secs(10);
 const CONTROL_FILE: &str = "global/pg_control";
 /// The directories that a postmaster opens before it launches the startup process.
 const DIRECTORIES: [&str; 5] = ["base", "global", "pg_dynshmem", "pg_notify", "pg_tblspc"];
-/// Keeps a trial start away from the real server's ports, files and logs.
+/// Options that isolate a trial start from the real server's ports, files and logs.
 const ISOLATION: [&str; 12] = [
     "--listen_addresses=",
     "--unix_socket_directories=.",
@@ -43,7 +43,7 @@ const ISOLATION: [&str; 12] = [
     "--log_error_verbosity=default",
     "--lc_messages=C",
 ];
-/// Keeps a trial start from competing with the real server for memory.
+/// Options that keep a trial start from competing with the real server for memory.
 const SMALL: [&str; 6] = [
     "--shared_buffers=1MB",
     "--wal_buffers=64kB",
@@ -52,7 +52,7 @@ const SMALL: [&str; 6] = [
     "--max_pred_locks_per_transaction=10",
     "--track_activity_query_size=100",
 ];
-/// The parameters whose relative paths begin at the data directory.
+/// The parameters whose paths are relative to the data directory.
 const TLS_PATHS: [&str; 6] = [
     "ssl_cert_file",
     "ssl_key_file",
@@ -63,7 +63,7 @@ const TLS_PATHS: [&str; 6] = [
 ];
 const PASSPHRASE_COMMAND: &str = "ssl_passphrase_command";
 
-/// What the binary is asked to do.
+/// The kind of check that the binary runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Read the settings and exit.
@@ -80,9 +80,9 @@ pub(super) struct Trial<'a> {
     server: &'a Server,
     scope: Scope,
     dir: PathBuf,
-    /// The operator's file that the real postgresql.conf includes.
+    /// The operator's file, which the real postgresql.conf includes.
     base: PathBuf,
-    /// The text of the real postgresql.auto.conf.
+    /// The contents of the real postgresql.auto.conf.
     auto_conf: String,
     /// The real server's TLS files as absolute paths; `None` if a start is tried without TLS.
     tls_paths: Option<Parameters>,
@@ -153,7 +153,8 @@ impl<'a> Trial<'a> {
         self.server.files().at(&wal, || fs::remove_dir_all(&wal)).context(wal.display())
     }
 
-    /// Returns `None` if the key may be encrypted, because a trial must not ask for a passphrase.
+    /// Returns the real server's TLS file paths, or `None` if the key may be encrypted. A trial
+    /// must not prompt for a passphrase.
     async fn find_tls_paths(&self, parameters: &[Entry]) -> Option<Parameters> {
         let is_given = |it: &Entry| it.is_parameter(PASSPHRASE_COMMAND) && !it.text.is_empty();
         let configured = self.server.configured(PASSPHRASE_COMMAND).await.ok()?;
@@ -162,7 +163,7 @@ impl<'a> Trial<'a> {
         }
         let mut paths = Parameters::new();
         for name in TLS_PATHS {
-            // PostgreSQL 13 does not have all of them.
+            // PostgreSQL 13 does not have all of these parameters.
             if let Ok(path) = self.server.configured(name).await {
                 paths.insert(name.to_owned(), self.in_data_dir(&path));
             }
@@ -170,7 +171,7 @@ impl<'a> Trial<'a> {
         Some(paths)
     }
 
-    /// Returns the reason if PostgreSQL refuses the entries of both lists together.
+    /// Returns the reason if PostgreSQL rejects the combined entries of both lists.
     pub async fn run(
         &self,
         step: Step,
@@ -204,7 +205,8 @@ impl<'a> Trial<'a> {
         Ok((!is_accepted).then(|| explain(code, &errors, &lines)))
     }
 
-    /// Has PostgreSQL compute its shared memory size without allocating the memory.
+    /// Returns a reason if PostgreSQL needs more shared memory than the host has. PostgreSQL
+    /// computes the size without allocating the memory.
     async fn lacks_memory(
         &self,
         step: Step,
@@ -243,7 +245,7 @@ impl<'a> Trial<'a> {
                 let rules = entries.iter().filter(|entry| entry.kind == kind);
                 rules.flat_map(|entry| [entry.text.as_str(), "\n"]).collect()
             };
-            // PostgreSQL refuses a pg_hba.conf without rules.
+            // PostgreSQL rejects a pg_hba.conf without rules.
             self.write("pg_hba.conf", format!("local all all reject\n{}", rules(Kind::Hba)))?;
             self.write("pg_ident.conf", rules(Kind::Ident))?;
             let hba_file = self.dir.join("pg_hba.conf").display().to_string();
@@ -272,7 +274,8 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Returns the exit code and the output. `mode` is first because PostgreSQL requires that.
+    /// Runs `postgres` and returns its exit code and output. PostgreSQL requires `mode` to come
+    /// first.
     async fn postgres(
         &self,
         mode: &[&str],
@@ -291,7 +294,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Writes without fsync: the directory is recreated for every check.
+    /// Writes a file without fsync, because the directory is recreated for every check.
     fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), Problem> {
         let path = self.dir.join(name);
         self.server.files().at(&path, || fs::write(&path, content)).context(path.display())
@@ -317,7 +320,8 @@ impl Drop for Trial<'_> {
     }
 }
 
-/// Describes a refusal by the first message of `errors`, or else by the end of all output.
+/// Returns the reason for a rejection: the first message in `errors`, or else the last line of the
+/// output.
 fn explain(code: i32, errors: &[String], lines: &[String]) -> String {
     let last = || lines.last().cloned();
     reason(errors).or_else(last).unwrap_or_else(|| format!("postgres exited with code {code}"))

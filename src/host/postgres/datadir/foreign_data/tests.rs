@@ -9,19 +9,19 @@ use crate::postgres::datadir::external_dirs::outside;
 use crate::postgres::datadir::inspect::COPIED;
 use crate::postgres::testing::Process;
 
-/// Puts an empty file into the data directory, and makes the directories above it.
+/// Creates an empty file in the data directory, including its parent directories.
 fn put(server: &Server, name: &str) {
     let path = server.data_dir.join(name);
     fs::create_dir_all(path.parent().expect("it has one")).expect("mkdir");
     fs::write(path, "").expect("written");
 }
 
-/// The server as the next life of the daemon has it.
+/// Returns the server as a restarted daemon sees it.
 fn next_life(server: &Server) -> Server {
     Server { held: Default::default(), ..server.clone() }
 }
 
-/// They were removed as leftovers of the work that was begun before. Promise P4.
+/// Otherwise the data would be removed as the remains of the earlier operation. Promise P4.
 #[test]
 fn other_data_in_the_place_of_unfinished_ones_are_known() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -48,11 +48,12 @@ fn other_data_in_the_place_of_unfinished_ones_are_known() {
     assert!(is_other());
 }
 
-/// No descriptor was free for the mark of a move, and the next attempt removed them as its own leftovers. Promise P4.
+/// If the marker of a move cannot be written, for example for lack of file descriptors, the next
+/// attempt must not remove the data as its own. Promise P4.
 #[test]
 fn a_mark_that_cannot_be_written_makes_no_data_ours() {
     let dir = tempfile::tempdir().expect("a directory");
-    // The name of its mark is as long as any may be, and so that of the mark's draft is too long.
+    // The marker's name has the maximum length, so the name of its temporary file is too long.
     let data_dir = dir.path().join("d".repeat(255 - ".surus-incomplete".len()));
     let server = Server { data_dir, ..Server::example(dir.path()) };
     put(&server, "global/pg_control");
@@ -63,7 +64,7 @@ fn a_mark_that_cannot_be_written_makes_no_data_ours() {
     assert_eq!(server.holds_other_data(), Ok(true));
 }
 
-/// They would be removed as what an interrupted copy had left. Promise P4.
+/// Otherwise the data would be removed as the remains of an interrupted base backup. Promise P4.
 #[test]
 fn data_that_cannot_be_looked_at_are_no_leftovers() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -76,7 +77,7 @@ fn data_that_cannot_be_looked_at_are_no_leftovers() {
     assert!(server.mark_unfinished("copy").is_err(), "it would be about no data");
 }
 
-/// An empty cluster was created in their place. Promise P4.
+/// Otherwise an empty cluster would be created in place of the data. Promise P4.
 #[test]
 fn an_interrupted_initdb_has_no_claim_to_other_data() {
     for (file, is_void) in [("postgresql.conf", false), ("backup_label", true)] {
@@ -90,7 +91,8 @@ fn an_interrupted_initdb_has_no_claim_to_other_data() {
     }
 }
 
-/// Removed or moved with the data above it, another cluster has lost its own. Promise P4.
+/// A nested cluster would lose its data if it were removed or moved with the data directory.
+/// Promise P4.
 #[tokio::test]
 async fn a_cluster_below_the_data_directory_is_not_taken_along() {
     for place in ["second", "15/main"] {
@@ -124,8 +126,8 @@ fn a_disk_below_the_data_directory_is_not_emptied() {
     }
 }
 
-/// A data directory that was copied file by file leads to the WAL of the other, which was moved away under its server.
-/// Promise P4.
+/// A data directory that was copied file by file still links to the original's WAL, which must not
+/// be moved while the original server uses it. Promise P4.
 #[tokio::test]
 async fn the_wal_of_another_cluster_is_not_taken_along() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -150,7 +152,8 @@ async fn the_wal_of_another_cluster_is_not_taken_along() {
     assert!(!segment.exists());
 }
 
-/// No restore that had a link was ever done there, and no half of a copy removed.
+/// Otherwise no restore with a symlink could finish there, and no partial base backup could be
+/// removed.
 #[test]
 fn a_directory_above_that_cannot_be_listed_is_in_order() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -169,8 +172,8 @@ fn a_directory_above_that_cannot_be_listed_is_in_order() {
     assert_eq!((links.len(), refused), (1, Ok(())));
 }
 
-/// After an upgrade the old cluster lies beside the new one, and has its files in the same tablespaces: no copy of the
-/// new one was taken.
+/// After a major upgrade, the old cluster is next to the new one and uses the same tablespace
+/// locations. This must not block a base backup of the new cluster.
 #[test]
 fn clusters_of_two_versions_may_have_one_tablespace() {
     let dir = tempfile::tempdir().expect("a directory");

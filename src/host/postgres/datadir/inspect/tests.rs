@@ -29,7 +29,7 @@ fn a_control_file_alone_counts() {
     assert_eq!(is_empty(dir.path()), Ok(false));
 }
 
-/// A backup that was never recovered is no crashed primary.
+/// A backup that was never recovered is not a crashed primary.
 #[test]
 fn a_primary_is_told_from_a_standby_and_a_backup() {
     let judged = |state: &str, found: Inspected| {
@@ -71,7 +71,7 @@ fn a_directory_without_its_control_file_is_not_in_place() {
     assert_eq!(server.data_is_in_place(), Ok(true));
 }
 
-/// A lock file may be stale: then its pid may be that of any process.
+/// The lock file may be stale, in which case its PID may belong to any process.
 #[test]
 fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -93,7 +93,8 @@ fn the_postmaster_is_as_the_lock_file_says_if_it_runs_there() {
     assert!(postmaster.is_some_and(|pid| pid != backend.pid()) && pid_file.is_none());
 }
 
-/// One that still restores a backup would be stopped, as a leader without a guard.
+/// Otherwise a server that is still restoring a backup would be stopped as a leader without a
+/// guard.
 #[tokio::test]
 async fn a_server_that_recovers_does_not_run_as_a_primary() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -120,7 +121,8 @@ fn only_a_copy_that_is_whole_is_noted_as_started() {
     }
 }
 
-/// The sentence led to a new copy, which the same programs could not read either.
+/// Reporting corruption would lead to a new base backup, which the same binaries could not read
+/// either.
 #[tokio::test]
 async fn data_of_another_version_is_told_from_damaged_data() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -137,7 +139,7 @@ async fn data_of_another_version_is_told_from_damaged_data() {
     assert!(found("18\n").await.contains("exit code 1"));
 }
 
-/// A good cluster that is taken for broken data would be removed.
+/// A healthy cluster that is mistaken for a broken one would be removed.
 #[tokio::test]
 async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -148,7 +150,8 @@ async fn a_look_that_was_cut_off_says_nothing_of_the_data() {
         assert_eq!(seen.is_err(), !is_broken, "{seen:?}");
         assert_eq!(matches!(seen, Ok(DataDirectory::Broken { .. })), is_broken);
     }
-    // As while its package is replaced, or without a descriptor. A control file that is damaged it prints.
+    // pg_controldata fails like this during a package upgrade or without free file descriptors. It
+    // would still print a corrupt control file.
     let server = with_programs(dir.path(), &[("pg_controldata", "exit 127")]);
     fs::create_dir(server.data_dir.join("global")).expect("mkdir");
     fs::write(server.data_dir.join("global/pg_control"), [0; 8192]).expect("written");

@@ -6,7 +6,7 @@ use crate::os::account::Account;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::DataDirectory;
 
-/// After a boot without its mount a copy filled the disk below.
+/// After a reboot without the mount, a base backup would fill the underlying disk.
 #[tokio::test]
 async fn a_data_directory_whose_disk_is_away_is_not_empty() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -19,7 +19,7 @@ async fn a_data_directory_whose_disk_is_away_is_not_empty() {
     let wal = dir.path().join("wal");
     fs::create_dir(&wal).expect("mkdir");
     fs::write(wal.join("000000010000000000000001"), "").expect("written");
-    // No disk is mounted at the directory itself.
+    // The data directory itself is not a mount point.
     let note_at = |data: &Path, mount: &Path| {
         let (data, mount, wal) = (data.display(), mount.display(), wal.display());
         let text = format!("data {data}\nmount {mount}\nwal {wal}\n");
@@ -48,7 +48,8 @@ async fn a_data_directory_whose_disk_is_away_is_not_empty() {
     assert_eq!(server.noted(MOUNT).map(|found| found.len()), Ok(1), "on the same disk");
 }
 
-/// Source: patroni/patroni#3635. No new copy was made until a person had emptied them, too.
+/// Otherwise no base backup succeeds until the operator also empties the external directories.
+/// Source: patroni/patroni#3635.
 #[tokio::test]
 async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -77,7 +78,7 @@ async fn what_an_emptied_cluster_has_left_elsewhere_goes_aside() {
     assert!(dir.path().join("space.left").join(version).exists());
 }
 
-/// Puts the WAL of this server into a new directory; returns the path of a segment.
+/// Moves the server's WAL to a new external directory, and returns the path of a segment in it.
 fn move_wal(server: &Server, wal: &Path) -> PathBuf {
     fs::create_dir(wal).expect("mkdir");
     fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("it was made");
@@ -87,13 +88,13 @@ fn move_wal(server: &Server, wal: &Path) -> PathBuf {
     segment
 }
 
-/// Beside a mount point nothing is on its disk, and PostgreSQL's account may not write everywhere: no copy was made
-/// until a person had emptied the directory.
+/// A sibling of a mount point is on a different file system, and the PostgreSQL OS user cannot
+/// write everywhere. This must not block the base backup until the operator empties the directory.
 #[tokio::test]
 async fn what_cannot_go_aside_keeps_no_copy_away() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    // No file system has longer names for a directory beside it.
+    // The name is so long that a sibling with a suffix exceeds the file name limit.
     let segment = move_wal(&server, &dir.path().join("w".repeat(252)));
     server.note_locations();
     fs::remove_dir_all(&server.data_dir).expect("removed");
@@ -101,7 +102,7 @@ async fn what_cannot_go_aside_keeps_no_copy_away() {
     assert!(segment.exists());
 }
 
-/// Its WAL would be gone when it is moved back.
+/// Otherwise the cluster's WAL would be missing when the cluster is moved back.
 #[tokio::test]
 async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -119,8 +120,8 @@ async fn a_directory_beside_that_cannot_be_read_may_need_the_wal() {
     assert!(segment.exists());
 }
 
-/// PostgreSQL's account may pass the directory above, and not list it: the WAL of a cluster that was renamed there went
-/// aside.
+/// The PostgreSQL OS user may be able to traverse the parent directory but not list it. The WAL of
+/// a cluster that was renamed within that directory must not be moved aside.
 #[test]
 fn a_directory_above_that_cannot_be_listed_may_have_who_needs_the_wal() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -140,7 +141,7 @@ fn a_directory_above_that_cannot_be_listed_may_have_who_needs_the_wal() {
     assert!(left.is_err(), "{left:?}");
 }
 
-/// Its WAL would be gone when it is moved back.
+/// Otherwise the cluster's WAL would be missing when the cluster is moved back.
 #[test]
 fn a_cluster_moved_beside_the_target_of_its_link_keeps_its_wal() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -156,7 +157,8 @@ fn a_cluster_moved_beside_the_target_of_its_link_keeps_its_wal() {
     assert_eq!(linked.left_behind(), Ok(Vec::new()));
 }
 
-/// A person has moved its data directory to another disk, and started it there: its WAL went aside while it wrote.
+/// The operator has moved the data directory to another disk and started the server there. Its WAL
+/// must not be moved aside while it is being written.
 #[test]
 fn the_wal_of_a_moved_server_stays_while_it_runs() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -173,7 +175,8 @@ fn the_wal_of_a_moved_server_stays_while_it_runs() {
     assert_eq!(server.left_behind().map(|left| left.len()), Ok(1));
 }
 
-/// A link beside the data directory kept a copy that had never run from being removed.
+/// Otherwise a symlink next to the data directory would prevent the removal of a base backup that
+/// was never started.
 #[test]
 fn what_its_account_cannot_reach_is_no_cluster_of_it() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -94,7 +94,8 @@ fn a_directory_is_made_like_its_model_also_where_it_is() {
     assert!(make_like(Files::of(None), &model, &dir.path().join("absent/new")).is_err());
 }
 
-/// Beside the data, inside, and between its rename and the new directory.
+/// Covers a move next to the data directory, a move inside it, and an interruption between the
+/// rename and the creation of the new directory.
 #[tokio::test]
 async fn a_move_goes_on_where_it_was_begun() {
     let home = tempfile::tempdir().expect("a temporary directory");
@@ -135,7 +136,7 @@ async fn a_move_goes_on_where_it_was_begun() {
     assert!(data.is_dir());
 }
 
-/// pg_rewind removes what its source has not, in the directories behind the links as well. Promise P4.
+/// pg_rewind removes files that its source does not have, including files behind symlinks (P4).
 #[test]
 fn nothing_is_rewound_over_what_was_set_aside_behind_a_link() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -34,7 +34,7 @@ async fn links_give_way_to_a_rewind_and_come_back() {
     assert_eq!(fs::read_link(at("log")).expect("a link"), targets[0]);
 }
 
-/// A keytab is no text, and a disk may be away for a while.
+/// A keytab is a binary file, and a disk may be temporarily unavailable.
 #[tokio::test]
 async fn what_gives_way_to_a_rewind_is_not_damaged() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -55,7 +55,8 @@ async fn what_gives_way_to_a_rewind_is_not_damaged() {
     assert_eq!(fs::read(at("krb5.keytab")).expect("a file"), bytes);
 }
 
-/// Weeks may lie between the two, and others may have repaired the server meanwhile.
+/// Weeks may pass between recording and restoring, and the operator may have repaired the server in
+/// the meantime.
 #[tokio::test]
 async fn a_link_takes_the_place_of_nothing_that_is_in_use() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -121,7 +122,7 @@ async fn a_new_copy_has_its_wal_where_it_was() {
     assert!(options(None).await.is_empty());
 }
 
-/// Such a link begins at the data directory, not where the daemon works.
+/// The target is relative to the data directory, not to the daemon's working directory.
 #[tokio::test]
 async fn a_relative_link_comes_back() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,40 +1,44 @@
-//! The lines of PostgreSQL's log that may be shown to everybody, whatever its language (`lc_messages`).
+//! Selects the lines of the PostgreSQL log that are safe to publish, in any language
+//! (`lc_messages`).
 //!
-//! Clients' statements and rows stand there, too. So only messages with a known label count, and of those none that
-//! repeats a statement: SQL is the same in every language.
+//! The log also contains clients' statements and rows. Only messages with a known label are
+//! therefore accepted, and only if they do not quote a statement. Statements can be recognized
+//! because SQL is the same in every language.
 use crate::log::redact;
 
-/// Ends the label of a message.
+/// Separator after the label of a message.
 const LABEL_END: &str = ":  ";
-/// Labels of messages after which the server or a session ends, in the languages of PostgreSQL.
+/// Labels of messages that terminate the server or a session, in the languages that PostgreSQL
+/// supports.
 const FATAL: &str = "FATAL PANIC PANIK FATALE PANICO FATALT ВАЖНО ПАНИКА ФАТАЛЬНО ПАНІКА 致命错误 \
     比致命错误还过分的错误 치명적오류 손상 ფატალური პანიკა";
-/// Labels of the server's other messages, and what explains one. In a language that is missing here they are not shown.
+/// Labels of the server's other messages, details and hints. Such messages are not shown for
+/// languages that are missing here.
 const OTHERS: &str = "LOG WARNING ERROR DETAIL HINT LOGG СООБЩЕНИЕ ЗАПИСУВАННЯ 日志 로그 ჟურნალი";
-/// Fatal answers that end no server: to each of our own questions while it is not ready yet, and to its walreceiver
-/// with each promotion.
+/// Fatal messages that do not terminate the server: the response to each of Surus's connections
+/// while the server is not ready, and the termination of the WAL receiver in every promotion.
 const USUAL: [&str; 2] =
     ["FATAL:  the database system is ", "FATAL:  terminating walreceiver process "];
-/// Words with which statements begin.
+/// Keywords that can start a statement.
 const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOSE CLUSTER COMMENT \
     COMMIT COPY CREATE DEALLOCATE DECLARE DELETE DISCARD DO DROP END EXECUTE EXPLAIN FETCH GRANT \
     IMPORT INSERT LISTEN LOAD LOCK MERGE MOVE NOTIFY PREPARE REASSIGN REFRESH REINDEX RELEASE \
     RESET REVOKE ROLLBACK SAVEPOINT SECURITY SELECT SET SHOW START TABLE TRUNCATE UNLISTEN UPDATE \
     VACUUM VALUES WAIT WITH";
 
-/// The lines that may be shown, without secrets.
+/// Returns the lines that are safe to publish, with secrets redacted.
 pub fn told(log: &str) -> Vec<String> {
     log.lines().filter(|line| is_told(line)).filter_map(redact::shown).collect()
 }
 
-/// True for a message after which the server or a session ends.
+/// Returns true for a message that terminates the server or a session.
 pub fn is_fatal(line: &str) -> bool {
     line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, FATAL))
 }
 
 fn is_told(line: &str) -> bool {
     let is_answer = USUAL.iter().any(|answer| line.contains(answer));
-    // A statement goes on in lines that begin with a tab.
+    // Continuation lines of a statement start with a tab.
     if is_answer || line.starts_with('\t') {
         return false;
     }
@@ -42,17 +46,17 @@ fn is_told(line: &str) -> bool {
         Some((before, text)) => {
             (is_label(before, FATAL) || is_label(before, OTHERS)) && !has_statement(text)
         }
-        // A program that PostgreSQL runs has written it, as `restore_command`.
+        // Output of a command that PostgreSQL runs, such as `restore_command`.
         None => !has_statement(line),
     }
 }
 
-/// True when `before`, all that stands before the end of a label, ends with one of `labels`.
+/// Returns true if `before`, the text before the label separator, ends with one of `labels`.
 fn is_label(before: &str, labels: &str) -> bool {
     labels.split_whitespace().any(|label| before.ends_with(label))
 }
 
-/// True when a statement or its parameters stand behind a colon.
+/// Returns true if a statement or its parameters follow a colon.
 fn has_statement(text: &str) -> bool {
     let begins = |after: &str| {
         let after = after.trim_start();
@@ -60,7 +64,7 @@ fn has_statement(text: &str) -> bool {
         ["(", ";", "--", "/*", "$"].iter().any(|mark| after.starts_with(mark))
             || STATEMENTS.split_whitespace().any(|known| known.eq_ignore_ascii_case(&word))
     };
-    // pgaudit puts it behind commas.
+    // pgaudit puts the statement after commas.
     text.starts_with("AUDIT: ") || text.split([':', '：']).skip(1).any(begins)
 }
 
@@ -68,7 +72,7 @@ fn has_statement(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The end of the log is shown by REST, without a login.
+    /// The end of the log is exposed through the REST API without authentication.
     #[test]
     fn no_statement_is_told_in_any_language() {
         let hidden = [

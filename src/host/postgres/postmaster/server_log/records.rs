@@ -1,22 +1,23 @@
-//! PostgreSQL's log as a table (`log_destination: csvlog`) and as JSON (`jsonlog`): read as the lines of plain text.
+//! Converts PostgreSQL's CSV (`log_destination: csvlog`) and JSON (`jsonlog`) logs to plain text
+//! lines.
 //!
-//! Source: the manual, "Using CSV-Format Log Output" and "Using JSON-Format Log Output".
+//! Source: PostgreSQL manual, "Using CSV-Format Log Output" and "Using JSON-Format Log Output".
 use std::mem::take;
 
 use serde_json::Value;
 
-/// Columns of severity, message, detail and hint.
+/// CSV columns of severity, message, detail and hint.
 const COLUMNS: [usize; 4] = [11, 13, 14, 15];
-/// The same as keys.
+/// JSON keys of severity, message, detail and hint.
 const KEYS: [&str; 4] = ["error_severity", "message", "detail", "hint"];
 
-/// The messages of a table that begins with a whole record; statements are left out.
+/// Converts a CSV log that starts at a record boundary. Statements are omitted.
 pub fn of_table(log: &str) -> String {
     let field = |record: &[String], at: usize| record.get(at).cloned().unwrap_or_default();
     records(log).iter().map(|record| lines(COLUMNS.map(|at| field(record, at)))).collect()
 }
 
-/// The messages of a log that has one as JSON in each line; statements are left out.
+/// Converts a log with one JSON record per line. Statements are omitted.
 pub fn of_json(log: &str) -> String {
     let field = |record: &Value, key: &str| record[key].as_str().unwrap_or_default().to_owned();
     let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -26,18 +27,18 @@ pub fn of_json(log: &str) -> String {
 fn lines([severity, message, detail, hint]: [String; 4]) -> String {
     let labelled = [(severity.as_str(), message), ("DETAIL", detail), ("HINT", hint)];
     let said = labelled.into_iter().filter(|(_, text)| !text.is_empty());
-    // Further lines of a text begin with a tab there.
+    // In the plain text format, continuation lines start with a tab.
     said.map(|(label, text)| format!("{label}:  {}\n", text.replace('\n', "\n\t"))).collect()
 }
 
-/// The records of a table; a last one that is not whole is left out.
+/// Parses CSV records. An incomplete last record is dropped.
 fn records(table: &str) -> Vec<Vec<String>> {
     let (mut records, mut record, mut field) = (Vec::new(), Vec::new(), String::new());
     let (mut in_quote, mut was_quote) = (false, false);
     for c in table.chars() {
         match c {
             '"' => {
-                // Between quotes a doubled one is a letter.
+                // Inside quotes, a doubled quote is a literal quote.
                 field.extend((was_quote && !in_quote).then_some(c));
                 in_quote = !in_quote;
             }

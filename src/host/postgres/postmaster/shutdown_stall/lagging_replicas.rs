@@ -1,38 +1,39 @@
-//! Replicas that were behind when a shutdown began, and take nothing any more.
+//! Detects replicas that were lagging when a shutdown started and have stopped reading WAL.
 //!
-//! The shutdown checkpoint waits until each walsender has noticed the shutdown. One that waits for
-//! room in its connection never does. The walsender of a replica that has everything sends nothing
-//! either, and must live: the replica may be the candidate, which needs that checkpoint.
+//! The shutdown checkpoint waits until every walsender has noticed the shutdown, which never
+//! happens for a walsender that is blocked on a full socket buffer. The walsender of a fully
+//! caught-up replica sends nothing either, but must be kept: that replica may be the switchover
+//! candidate, which needs the shutdown checkpoint.
 use std::time::Duration;
 
 use crate::os::procfs::read;
 use crate::postgres::process::pidfd::Hold;
 
-/// Longest time that a replica may receive nothing.
+/// Maximum time for which a replica may make no progress.
 pub const REPLICA_MAX: Duration = Duration::from_secs(10);
 
-/// Walsenders of replicas with more to send, and the position up to which each has sent.
+/// Queries the walsenders of replicas that have unsent WAL, with the LSN that each has sent.
 pub const BEHIND: &str = "SELECT pid, sent_lsn FROM pg_catalog.pg_stat_replication \
     WHERE replay_lsn IS NOT NULL AND sent_lsn OPERATOR(pg_catalog.<) \
     (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
     ELSE pg_catalog.pg_current_wal_flush_lsn() END)";
 
-/// A walsender that had more to send.
+/// A walsender that had unsent WAL.
 pub struct Behind {
     /// The walsender.
     pub held: Hold,
-    /// The end of its title for as long as it sends nothing.
+    /// The suffix that its process title keeps as long as it sends nothing.
     title: String,
 }
 
 impl Behind {
-    /// `sent`: the position up to which it had sent.
+    /// Creates an entry for a walsender that has sent WAL up to `sent`.
     pub fn new(held: Hold, sent: &str) -> Behind {
         Behind { held, title: format!(" streaming {sent}") }
     }
 
-    /// True when it has sent nothing, and the stop began [`REPLICA_MAX`] ago; `since`: the time
-    /// since its begin.
+    /// Returns true if the walsender has sent nothing and the shutdown started at least
+    /// [`REPLICA_MAX`] ago. `since` is the time since the start of the shutdown.
     pub fn is_given_up(&self, since: Duration) -> bool {
         let title = read(self.held.pid, "cmdline").ok().flatten().unwrap_or_default();
         let title = String::from_utf8_lossy(&title);

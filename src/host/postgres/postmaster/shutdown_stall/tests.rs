@@ -57,7 +57,7 @@ async fn walsenders_are_ended_once_their_clients_take_nothing() {
     assert!(clients.logical.is_empty());
 }
 
-/// A pid that PostgreSQL has named may be another program's by the time that it is ended.
+/// A PID that PostgreSQL reported may have been reused by the time it is signaled.
 #[tokio::test]
 async fn only_walsenders_of_this_server_are_held() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -72,7 +72,7 @@ async fn only_walsenders_of_this_server_are_held() {
     assert!(found.is_empty(), "it is no child of that one");
 }
 
-/// They have a few seconds to take the rest.
+/// Clients get a few seconds to receive the remaining WAL.
 #[tokio::test]
 async fn no_client_is_ended_in_the_first_moment_of_a_stop() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -86,7 +86,8 @@ async fn no_client_is_ended_in_the_first_moment_of_a_stop() {
     assert!(decodes.runs());
 }
 
-/// It has all but the last record, and gets that once the checkpoint is written.
+/// The client has everything except the last record, which it receives once the checkpoint is
+/// written.
 #[tokio::test]
 async fn no_client_is_ended_for_the_time_of_the_last_checkpoint() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -109,7 +110,8 @@ async fn no_client_is_ended_for_the_time_of_the_last_checkpoint() {
     assert!(!is_ended("shutting down", 3 * STEP).await);
 }
 
-/// It would live on beside the next leader's for as long as its control file is waited for.
+/// Otherwise the server would keep running concurrently with the next leader while Surus waits for
+/// its control file.
 #[tokio::test]
 async fn a_disk_that_hangs_prolongs_no_shutdown() {
     let dir = tempfile::tempdir().expect("a directory");

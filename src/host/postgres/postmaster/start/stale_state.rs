@@ -1,4 +1,5 @@
-//! Processes and the lock file of a killed server, which would keep PostgreSQL from starting.
+//! Cleans up the processes and the lock file of a killed server, which would prevent PostgreSQL
+//! from starting.
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
@@ -10,12 +11,13 @@ use crate::postgres::datadir::inspect::Presence;
 use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::problem::Problem;
 
-/// Time for orphans of a killed postmaster to obey SIGQUIT.
+/// Time for the orphans of a killed postmaster to exit after SIGQUIT.
 const ORPHANS_QUIT: Duration = Duration::from_secs(1);
 const ORPHANS_KILL: Duration = Duration::from_secs(10);
 
 impl Server {
-    /// Ends backends whose postmaster has ended; returns their number. Blocks until none is left.
+    /// Terminates the backends whose postmaster has exited, and returns their number. Blocks until
+    /// all have exited.
     pub fn end_orphans(&self) -> Result<usize, Problem> {
         let find = || {
             let presence = self.presence()?;
@@ -38,15 +40,15 @@ impl Server {
         Ok(orphans)
     }
 
-    /// Removes a lock file whose pid belongs to another program now, or that is empty, as a server
-    /// leaves it that was killed at its start: both would keep PostgreSQL from starting.
+    /// Removes postmaster.pid if its PID has been reused by another process, or if it is empty
+    /// because a server was killed during startup. Either would prevent PostgreSQL from starting.
     pub(super) fn remove_stale_lock(&self) -> Result<(), Problem> {
         let lock = self.data_dir.join("postmaster.pid");
         let Some(text) = self.files().read(&lock)? else { return Ok(()) };
         if text.is_empty() && self.presence()? == Presence::default() {
             return self.files().remove(&lock);
         }
-        // An unreadable lock is left to PostgreSQL, which says what is wrong with it.
+        // Leave an unparsable lock file to PostgreSQL, which reports the problem.
         let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
         let alive = Pid::from_raw(file.pid)
             .is_some_and(|pid| rustix::process::test_kill_process(pid).is_ok());

@@ -5,7 +5,8 @@ use super::*;
 use crate::postgres::testing::{Process, refusing, with_programs};
 use surus_pure::postgres::wal::timeline_history::NO_WAY;
 
-/// They were made at the daemon's start alone: after `edit-config` a restart found none.
+/// Creating them only at daemon startup is not enough, because `edit-config` can add directories
+/// before a restart.
 #[test]
 fn directories_that_the_settings_name_are_there_at_a_start() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -26,8 +27,8 @@ fn directories_that_the_settings_name_are_there_at_a_start() {
     assert_eq!(mode & 0o777, 0o750, "statements of clients are in the log");
 }
 
-/// PostgreSQL did not start in a container without /run/postgresql. Source: kiasaki/docker-alpine-postgres#33,
-/// stellar/quickstart#17.
+/// PostgreSQL does not start in a container without /run/postgresql. Source:
+/// kiasaki/docker-alpine-postgres#33, stellar/quickstart#17.
 #[tokio::test]
 async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -44,7 +45,7 @@ async fn a_built_in_directory_of_sockets_is_made_where_it_is_used() {
     assert!(used.is_dir() && !other.exists());
 }
 
-/// The next boot may come without the disk of the data directory.
+/// The data directory's disk may be missing after the next reboot.
 #[test]
 fn a_start_notes_where_the_cluster_lies() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -53,7 +54,8 @@ fn a_start_notes_where_the_cluster_lies() {
     assert!(dir.path().join("locations").exists());
 }
 
-/// The next copy would remove them, and they may be another cluster's by then.
+/// Otherwise the next base backup would remove them, although they may belong to another cluster by
+/// then.
 #[test]
 fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -65,7 +67,7 @@ fn a_start_forgets_the_tablespaces_of_a_copy_that_broke_off() {
     assert!(space.join("PG_15_1").exists());
 }
 
-/// PostgreSQL refuses a directory that a mount has opened to its group.
+/// PostgreSQL rejects a data directory that a mount has made group-writable.
 #[test]
 fn a_start_closes_the_data_directory_to_others() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -77,7 +79,7 @@ fn a_start_closes_the_data_directory_to_others() {
     assert_eq!(meta.permissions().mode() & 0o777, 0o750);
 }
 
-/// PostgreSQL would take the highest number for the newest timeline, and not start.
+/// PostgreSQL would treat the highest timeline ID as the newest timeline and fail to start.
 #[test]
 fn a_start_takes_back_what_a_promotion_had_set_aside() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -88,7 +90,7 @@ fn a_start_takes_back_what_a_promotion_had_set_aside() {
     assert!(!set_aside.exists());
 }
 
-/// PostgreSQL archives no WAL before it, and its library has refused it already.
+/// PostgreSQL archives no WAL before such a file, which its archive library has already rejected.
 #[test]
 fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -103,7 +105,8 @@ fn a_start_withdraws_what_a_daemon_had_left_to_the_archiver() {
     assert!(server.data_dir.join(format!("pg_wal/archive_status/{}.done", names[2])).exists());
 }
 
-/// A rewind and a new copy leave the certificate of their source here, and none of the operator's links.
+/// A rewind or a base backup leaves the source's certificate in place, and none of the operator's
+/// symlinks.
 #[tokio::test]
 async fn a_start_puts_back_what_is_this_servers_own() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -121,7 +124,7 @@ async fn a_start_puts_back_what_is_this_servers_own() {
     assert_eq!(fs::read_to_string(certificate).expect("it is there"), "its own");
 }
 
-/// They hold its memory, and write on.
+/// Orphaned backends hold the server's shared memory and keep writing.
 #[test]
 fn a_start_ends_what_a_killed_server_has_left() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -131,7 +134,7 @@ fn a_start_ends_what_a_killed_server_has_left() {
     assert!(!session.runs());
 }
 
-/// PostgreSQL refuses every start beside it.
+/// PostgreSQL refuses to start while an empty lock file exists.
 #[test]
 fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -142,7 +145,8 @@ fn a_start_removes_the_lock_that_a_killed_one_has_left_empty() {
     assert!(!lock.exists());
 }
 
-/// The walreceiver would send the password of the environment, which is a backup tool's.
+/// Otherwise the WAL receiver would send the password from the environment, which is meant for a
+/// backup tool.
 #[test]
 fn a_standby_logs_in_with_its_password_file_alone() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -157,7 +161,7 @@ fn a_standby_logs_in_with_its_password_file_alone() {
     assert!(removes("user=rep passfile=/p") && !removes("user=rep"));
 }
 
-/// A file that ours includes may name the cluster that a distribution has made.
+/// An included file may name the cluster that a distribution created.
 #[test]
 fn a_server_is_told_its_data_directory_by_an_argument() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -167,7 +171,8 @@ fn a_server_is_told_its_data_directory_by_an_argument() {
     assert!(command.as_std().get_args().any(|argument| argument == wanted.as_str()));
 }
 
-/// Where a unit protects the daemon from the kernel's killer, PostgreSQL's sessions would be spared, too.
+/// If a systemd unit protects the daemon from the OOM killer, PostgreSQL's backends would otherwise
+/// be protected too.
 #[test]
 fn sessions_are_not_protected_with_their_server() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -177,7 +182,7 @@ fn sessions_are_not_protected_with_their_server() {
     assert!(given.any(|(name, value)| name == "PG_OOM_ADJUST_FILE" && value.is_some()));
 }
 
-/// It never accepts writes, and the start that is resumed would never end.
+/// A standby never accepts writes, so a resumed start would never finish.
 #[tokio::test]
 async fn a_standby_is_not_waited_for_as_a_primary() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -191,7 +196,7 @@ async fn a_standby_is_not_waited_for_as_a_primary() {
     assert!(refused.says("as a standby"), "{refused}");
 }
 
-/// PostgreSQL itself judges a lock that may be another server's.
+/// PostgreSQL itself evaluates a lock file that may belong to another server.
 #[test]
 fn only_a_lock_that_no_server_holds_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -210,7 +215,8 @@ fn only_a_lock_that_no_server_holds_is_removed() {
     assert!(stays(String::new()) && stays(format!("{}\n", running.pid())));
 }
 
-/// They hold the memory of their server, and would write on beside the next one.
+/// Orphans hold their server's shared memory and would keep writing concurrently with the next
+/// server.
 #[test]
 fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -223,7 +229,7 @@ fn orphans_may_end_in_order_and_a_server_keeps_its_children() {
     let mut children = [1, 2].map(begin);
     let postmaster = Process::start(&server, "postgres", "");
     let is_ready = |number| at(format!("ready{number}")).exists();
-    // A shell that begins `sleep` is two of its name for a moment.
+    // Between fork and exec of `sleep`, there are briefly two processes with the shell's name.
     while !(is_ready(1) && is_ready(2) && server.presence().is_ok_and(|it| it.others.len() == 2)) {
         std::thread::sleep(STEP);
     }
@@ -244,7 +250,7 @@ fn a_server_is_our_own_if_surus_started_it_last() {
     assert_eq!([&one, &other].map(|it| server.is_our_own(it.pid())), [Ok(true), Ok(false)]);
 }
 
-/// One that refuses our login is up, but may be a standby: only its control file tells.
+/// A server that refuses the login is up but may be a standby, which only its control file shows.
 #[tokio::test]
 async fn a_server_is_ready_by_its_lock_and_its_answer() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -264,7 +270,8 @@ async fn a_server_is_ready_by_its_lock_and_its_answer() {
     assert_eq!(looks("ready", 8).await, [false; 3], "the lock is another's");
 }
 
-/// The reason of an earlier failure would be told for this one, and a log without bounds grows on.
+/// Otherwise the cause of an earlier failure would be reported for this start, and an oversized log
+/// would keep growing.
 #[test]
 fn a_start_leaves_the_logs_of_earlier_ones_behind() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -277,7 +284,8 @@ fn a_start_leaves_the_logs_of_earlier_ones_behind() {
     assert!(!collected.exists());
 }
 
-/// A cluster that was moved away since, and that an operator started to read it, would be ended as one of ours.
+/// Otherwise Surus would kill a server that the operator started on the moved-away cluster in order
+/// to read it.
 #[tokio::test]
 async fn the_place_of_a_server_that_has_ended_is_forgotten() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -290,7 +298,7 @@ async fn the_place_of_a_server_that_has_ended_is_forgotten() {
     assert!(server.held.dir().is_none());
 }
 
-/// The logging collector writes the reason, and is the last to end.
+/// The logging collector writes the cause and exits last.
 #[tokio::test]
 async fn the_reason_of_a_failed_start_may_come_after_its_end() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -5,7 +5,7 @@ use super::*;
 use crate::postgres::process::backends::is_working;
 use crate::postgres::testing::Process;
 
-/// A server that could not be seen for a moment is stopped all the same.
+/// A server is stopped even if the process scan fails briefly.
 #[tokio::test]
 async fn a_search_that_failed_is_repeated() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -29,12 +29,12 @@ async fn a_server_that_has_ended_needs_no_signal() {
     assert_eq!(signal(&hold, Signal::INT), Ok(()));
 }
 
-/// A service manager may do that.
+/// A service manager may restart the server.
 #[tokio::test]
 async fn a_server_that_is_started_again_during_its_stop_is_stopped_too() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    // Where the first one is slow to obey, it is killed, too.
+    // If the first server is slow to exit, it is killed too.
     let script = "trap '' QUIT; trap '../postgres -c \"sleep 60; true\" & exit' INT\n\
         sleep 60 & echo > ready; wait";
     let _first = Process::start(&server, "postgres", script);
@@ -57,7 +57,7 @@ async fn programs_of_an_earlier_life_are_ended_and_counted() {
         program.process_group(0).spawn().expect("it runs")
     });
     let mark = format!("{}={}", procfs::MARK, dir.path().display());
-    // The kernel shows no environment of a program that is just beginning.
+    // The kernel reports no environment for a process during exec.
     while !procfs::carriers(&mark).is_ok_and(|both| both.len() == 2) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -65,7 +65,7 @@ async fn programs_of_an_earlier_life_are_ended_and_counted() {
     assert!(left.iter_mut().all(|one| one.wait().is_ok_and(|status| !status.success())));
 }
 
-/// A server that runs this script as its postmaster, once that has set its traps.
+/// Returns a server with a fake postmaster, after the postmaster has installed `traps`.
 async fn running(dir: &std::path::Path, traps: &str) -> (Server, Process) {
     let server = Server::example(dir);
     let script = format!("{traps}; echo > ready; while :; do sleep 0.01; done");
@@ -76,7 +76,7 @@ async fn running(dir: &std::path::Path, traps: &str) -> (Server, Process) {
     (server, postmaster)
 }
 
-/// Upon SIGTERM it would wait for its clients, which go on writing.
+/// On SIGTERM, PostgreSQL would wait for its clients, which keep writing.
 #[tokio::test]
 async fn a_fast_stop_waits_for_no_client() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -86,7 +86,7 @@ async fn a_fast_stop_waits_for_no_client() {
     assert_eq!(stopped.by, StoppedBy::Fast);
 }
 
-/// The lease ends meanwhile.
+/// The lease expires in the meantime.
 #[tokio::test]
 async fn a_server_that_does_not_obey_is_killed_in_time() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -98,8 +98,8 @@ async fn a_server_that_does_not_obey_is_killed_in_time() {
     assert!(begun.elapsed() < IMMEDIATE_MAX);
 }
 
-/// An archive_command that ignores SIGQUIT held up a switchover for four seconds more.
-/// Source: patroni/patroni#1905.
+/// An archive_command that ignores SIGQUIT would delay a switchover by four more seconds. Source:
+/// patroni/patroni#1905.
 #[test]
 fn what_is_left_of_a_server_that_has_shut_down_is_ended_soon() {
     let long = Duration::from_secs(30);
@@ -110,7 +110,7 @@ fn what_is_left_of_a_server_that_has_shut_down_is_ended_soon() {
     assert_eq!([time("shut down"), time("shutting down")], [LEFT_MAX, long]);
 }
 
-/// It would archive the file later, when that holds something else.
+/// Otherwise the command would archive the file later, when its contents have changed.
 #[tokio::test]
 async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -123,7 +123,7 @@ async fn a_command_that_heeds_no_signal_is_killed_with_its_server() {
     assert!(command.expect("it runs").ended_within(Duration::from_secs(30)).await);
 }
 
-/// It was not there yet when the stop began.
+/// The command did not exist yet when the stop started.
 #[tokio::test]
 async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -138,8 +138,8 @@ async fn a_command_that_is_begun_during_the_stop_is_killed_with_its_server() {
     }
 }
 
-/// `timeout` gives an archive_command a group of its own, which no signal of PostgreSQL's reaches; and the shell that
-/// has begun it, which would show whose it is, ends with the server.
+/// `timeout` runs an archive_command in a separate process group, which PostgreSQL's signals do not
+/// reach. The shell that links the command to the server exits with the server.
 #[tokio::test]
 async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -160,7 +160,7 @@ async fn a_command_in_another_group_is_killed_with_a_server_that_obeys() {
     }
 }
 
-/// Its directory may be moved at any time after that. Promise P1.
+/// The server's directory may be moved at any time afterwards. Promise P1.
 #[tokio::test]
 async fn a_server_that_was_found_once_is_held() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -171,7 +171,8 @@ async fn a_server_that_was_found_once_is_held() {
     assert_eq!(server.presence().map(|found| found.postmaster), Ok(Some(running.pid())));
 }
 
-/// `su` and `sudo` clean the environment, and what they run would go on in a directory that is being filled anew.
+/// `su` and `sudo` clear the environment, so their commands would keep running in a directory that
+/// is being repopulated.
 #[tokio::test]
 async fn a_program_without_its_mark_is_ended_with_its_group() {
     let dir = tempfile::tempdir().expect("a directory");

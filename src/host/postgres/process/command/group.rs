@@ -1,4 +1,5 @@
-//! The process group of a program, followed until its leader has ended; what is left of it is killed then.
+//! Watches the process group of a command, and kills the remaining processes when the group leader
+//! exits.
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use tokio::time::{Instant, sleep_until};
 use super::output::{Lines, OnLine, Output, Stream};
 use crate::postgres::process::pidfd::Hold;
 
-/// Time that descendants outside of a program's group may keep its output open. What has been written by then is read,
-/// however long that takes.
+/// Time for which descendants outside the process group may keep the output pipes open. Everything
+/// written by then is read, however long that takes.
 const PIPES_AFTER_END: Duration = Duration::from_millis(500);
 
 /// A process group that is killed when this value is dropped.
 pub(super) struct Group {
     leader: Option<Pid>,
-    /// What is left of it when its leader has ended lives on.
+    /// Whether the remaining processes keep running after the leader exits.
     lives_on: bool,
 }
 
@@ -32,7 +33,8 @@ impl Group {
         }
     }
 
-    /// The leader has ended, and is not reaped yet: the group's number is still its own.
+    /// Handles the leader's exit. Call it before the leader is reaped, while the group ID cannot be
+    /// reused.
     fn leader_ended(&mut self) {
         match self.lives_on {
             true => self.leader = None,
@@ -47,7 +49,7 @@ impl Drop for Group {
     }
 }
 
-/// Reads the output of the program until it has ended.
+/// Reads the command's output until the command has exited.
 pub(super) async fn watch(
     child: &mut Child,
     group: &mut Group,
@@ -57,7 +59,8 @@ pub(super) async fn watch(
     let mut stdout = Lines::new(child.stdout.take());
     let mut stderr = Lines::new(child.stderr.take());
     let hold = child.id().and_then(|pid| Hold::open(pid as i32).ok().flatten());
-    // Set when the program ends: whatever its descendants say does not move it.
+    // Set when the command exits. Further output from its descendants does not extend this
+    // deadline.
     let mut closes_at = None;
     let mut is_closed = false;
     while !(stdout.done && stderr.done) {
@@ -79,7 +82,8 @@ pub(super) async fn watch(
         if let Some(line) = line {
             output.take(stream, &line, on_line);
         }
-        // One read may bring thousands of lines, and each is searched for secrets: other work gets its turn between them.
+        // A single read may return thousands of lines, and each is scanned for secrets, so yield to
+        // other tasks between lines.
         tokio::task::coop::consume_budget().await;
     }
     if closes_at.is_none() && hold.is_some() {
@@ -89,13 +93,14 @@ pub(super) async fn watch(
     let status = child.wait().await;
     group.leader_ended();
     if group.lives_on {
-        // Without a reader the next word of a program in the background would end it.
+        // Keep draining the pipes, or the next write would kill a background process with SIGPIPE.
         tokio::spawn(async move { tokio::join!(stdout.drain(), stderr.drain()) });
     }
     status
 }
 
-/// Resolves when the process ends; without a hold never: then the end of its output counts.
+/// Waits until the process exits. Without a handle this never resolves, and the end of the output
+/// is used instead.
 async fn gone(hold: Option<&Hold>) {
     match hold {
         Some(hold) => hold.ended().await,

@@ -1,4 +1,4 @@
-//! The output of a program: its lines as they arrive, and the part of them that is kept.
+//! Reads the output of a command line by line, and retains a bounded part of it.
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
@@ -8,36 +8,37 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use crate::log::redact;
 use surus_pure::problem::{Problem, problem};
 
-/// Lines kept for the error sentence.
+/// Number of lines kept for the error message.
 pub const TAIL_LINES: usize = 20;
-/// Standard output kept for parsing, in bytes.
+/// Maximum amount of standard output kept for parsing, in bytes.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// Exit code and output of a program.
+/// The exit code and output of a command.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
-    /// Exit code, 0 for success; a negative number is the signal that killed it.
+    /// Exit code, or the negated signal number if the command was killed.
     pub code: i32,
-    /// Standard output, line ends as `\n`; lines after the first MiB are left out.
+    /// Standard output with `\n` line endings. Lines after the first MiB are dropped.
     pub stdout: String,
-    /// The last lines: of standard output first, then of standard error; each oldest first.
+    /// The last lines of standard output, followed by those of standard error, each oldest first.
     pub tail: Vec<String>,
-    /// Number of lines of `tail` that are of standard error.
+    /// Number of lines in `tail` that come from standard error.
     tail_errors: usize,
 }
 
-/// The stream of a line.
+/// The stream that a line comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
     Stdout,
     Stderr,
 }
 
-/// Called with every line, passwords hidden; false keeps it out of the tail.
+/// Callback for each line, with passwords redacted. Returning false excludes the line from the
+/// tail.
 pub type OnLine<'a> = &'a mut (dyn FnMut(Stream, &str) -> bool + Send);
 
 impl Output {
-    /// The output, unless the program `name` ended with another exit code than 0.
+    /// Returns the output, or an error if the command `name` exited with a non-zero code.
     pub fn successful(self, name: &str) -> Result<Output, Problem> {
         match self.code {
             0 => Ok(self),
@@ -50,12 +51,13 @@ impl Output {
             self.stdout.push_str(line);
             self.stdout.push('\n');
         }
-        // Listeners log the line or show it over REST; so is the tail.
+        // Redact secrets, because both the line and the tail are logged or exposed through the REST
+        // API.
         let Some(line) = redact::shown(line) else { return };
         if !on_line(stream, &line) || line.trim().is_empty() {
             return;
         }
-        // A flood on standard output must not wash away what went wrong.
+        // A flood on standard output must not displace the error messages.
         let at = match stream {
             Stream::Stdout => self.tail.len() - self.tail_errors,
             Stream::Stderr => self.tail.len(),
@@ -69,22 +71,22 @@ impl Output {
     }
 }
 
-/// Lines of a pipe, ended by `\n` or `\r`.
+/// Reads lines terminated by `\n` or `\r` from a pipe.
 pub(super) struct Lines<R> {
     reader: Option<BufReader<R>>,
     partial: Vec<u8>,
     ready: VecDeque<String>,
-    /// Bytes that are still read; `None`: all, until the pipe is closed.
+    /// Number of bytes left to read, or `None` to read until the pipe is closed.
     bytes_left: Option<usize>,
-    /// There are no more.
+    /// Whether all lines have been read.
     pub(super) done: bool,
 }
 
 impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
-    /// Ends the lines with what has been written so far, though the pipe stays open.
+    /// Limits reading to the data written so far, even if the pipe stays open.
     ///
     /// # Errors
-    /// The kernel does not say how much that is.
+    /// Returns an error if the number of pending bytes cannot be determined.
     pub(super) fn end_after_present(&mut self) -> io::Result<()> {
         let Some(reader) = &self.reader else { return Ok(()) };
         let in_pipe = rustix::io::ioctl_fionread(reader.get_ref())?;
@@ -92,7 +94,7 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
         Ok(())
     }
 
-    /// Reads until the pipe is closed or fails, and keeps nothing.
+    /// Reads and discards data until the pipe is closed or fails.
     pub(super) async fn drain(&mut self) {
         (self.bytes_left, self.done) = (None, self.reader.is_none());
         while !self.done && self.next().await.is_ok() {
@@ -105,10 +107,11 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
         Lines { reader, partial: vec![], ready: VecDeque::new(), bytes_left: None, done }
     }
 
-    /// The next line; `None` when there is none yet or no more. Safe to cancel.
+    /// Returns the next line, or `None` if no complete line is available yet or the input has
+    /// ended. Cancellation safe.
     ///
     /// # Errors
-    /// The pipe cannot be read. That is not its end: there may be more.
+    /// Returns an error if the pipe cannot be read. More data may still follow.
     pub(super) async fn next(&mut self) -> io::Result<Option<String>> {
         if let Some(line) = self.ready.pop_front() {
             return Ok(Some(line));
@@ -150,7 +153,7 @@ fn ending(code: i32) -> String {
     }
 }
 
-/// The tail as the second half of a sentence.
+/// Formats the tail as the suffix of a message.
 pub fn quoted(tail: &[String]) -> String {
     if tail.is_empty() { " and said nothing".into() } else { format!(": {}", tail.join(" | ")) }
 }
@@ -173,7 +176,7 @@ mod tests {
         assert_eq!((&*output.tail[0], &*output.tail[last]), ("error 1", "the end"));
     }
 
-    /// Output that is cut off would be parsed as if it were whole.
+    /// Otherwise truncated output would be parsed as if it were complete.
     #[tokio::test]
     async fn a_pipe_that_cannot_be_read_has_not_ended() {
         let directory = tokio::fs::File::open("/").await.expect("it opens");
@@ -182,7 +185,7 @@ mod tests {
         assert!(lines.next().await.is_err() && !lines.done);
     }
 
-    /// Lines are logged, and the tail is shown by REST.
+    /// Lines are logged, and the tail is exposed through the REST API.
     #[test]
     fn secrets_in_the_output_are_neither_told_nor_kept() {
         let (mut output, mut told) = (Output::default(), Vec::new());

@@ -1,17 +1,17 @@
-//! A name for an account that has none: containers run under any uid, and initdb ends where /etc/passwd does not know
-//! its own.
+//! Provides a user name for a uid that has none. Containers can run under an arbitrary uid, and
+//! initdb fails if that uid is not in /etc/passwd.
 //!
-//! In a user namespace of its own the program sees its uid as that of an account with a name. What it writes belongs to
-//! the same uid as ever. Source: user_namespaces(7).
+//! In a separate user namespace, the command sees its uid as that of a named user. Files that it
+//! writes are still owned by the real uid. Source: user_namespaces(7).
 use rustix::fs::{Mode, OFlags, open};
 
 use crate::os::account::Account;
 
-/// Accounts that most systems have, the best first.
+/// OS users that exist on most systems, in order of preference.
 const KNOWN: [&str; 2] = ["postgres", "nobody"];
 
-/// The line for `uid_map` by which this process's uid is seen as that of a known account; `None`: it has a name, or no
-/// account is known.
+/// Returns the `uid_map` line that maps this process's uid to a named user. Returns `None` if the
+/// uid already has a name or no such user exists.
 pub fn uid_map() -> Option<String> {
     let own = rustix::process::geteuid().as_raw();
     if Account::by_uid(own).is_ok() {
@@ -21,8 +21,8 @@ pub fn uid_map() -> Option<String> {
     Some(format!("{} {own} 1", known.uid))
 }
 
-/// Begins the namespace; where the kernel refuses it, nothing changes. For a forked child before its exec: only
-/// async-signal-safe calls.
+/// Enters a new user namespace, or does nothing if the kernel refuses. Call it in a forked child
+/// before exec; it uses only async-signal-safe calls.
 pub fn enter(uid_map: &str) {
     // SAFETY: a plain system call.
     if unsafe { libc::unshare(libc::CLONE_NEWUSER) } != 0 {
@@ -30,7 +30,7 @@ pub fn enter(uid_map: &str) {
     }
     let flags = OFlags::WRONLY | OFlags::CLOEXEC;
     if let Ok(file) = open(c"/proc/self/uid_map", flags, Mode::empty()) {
-        // Without the line every uid is seen as that of `nobody`, which has a name, too.
+        // If the write fails, every uid is mapped to `nobody`, which also has a name.
         let _ = rustix::io::write(file, uid_map.as_bytes());
     }
 }

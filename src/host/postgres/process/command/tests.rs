@@ -11,7 +11,7 @@ fn a_program_is_missing_where_nothing_can_be_run() {
     }
 }
 
-/// The sentence is logged, and shown by REST.
+/// The message is logged and exposed through the REST API.
 #[test]
 fn a_command_that_cannot_be_run_is_told_without_its_secrets() {
     let command = "restore.sh --token 'geheim";
@@ -19,12 +19,13 @@ fn a_command_that_cannot_be_run_is_told_without_its_secrets() {
     assert!(refused.says("restore.sh") && !refused.says("geheim"), "{refused}");
 }
 
-/// initdb ended in a container whose uid has no account, and no cluster was created. Source: docker-library/postgres#359.
+/// initdb fails in a container whose uid has no user name, so no cluster could be created. Source:
+/// docker-library/postgres#359.
 #[tokio::test]
 async fn a_program_sees_its_uid_as_that_of_an_account() {
     let mapped = std::process::Command::new("unshare").args(["--map-root-user", "true"]).status();
     if !mapped.is_ok_and(|ended| ended.success()) {
-        return; // the kernel refuses such a namespace
+        return; // user namespaces are not available
     }
     let dir = tempfile::tempdir().expect("a directory");
     let uid_map = Some(format!("12 {} 1", rustix::process::geteuid().as_raw()));
@@ -39,8 +40,8 @@ fn an_account_with_a_name_keeps_it() {
     assert!(program.uid_map.is_none() || Account::by_uid(own).is_err());
 }
 
-/// A callback that printed without end kept the thread of all flows for seconds at a time: no timeout came, and
-/// PostgreSQL was not polled.
+/// A callback with endless output must not block the thread of all flows, which would delay
+/// timeouts and the polling of PostgreSQL.
 #[tokio::test]
 async fn a_flood_of_output_leaves_other_work_its_turns() {
     let in_a_row = Arc::new(AtomicUsize::new(0));
@@ -59,8 +60,8 @@ async fn a_flood_of_output_leaves_other_work_its_turns() {
     assert!((1..500).contains(&longest), "{longest} lines in one turn");
 }
 
-/// On a busy machine the time for its descendants may be over before its own lines are read. The last of them say why
-/// it failed, or are a part of what is parsed.
+/// On a busy host, the grace period for descendants may expire before the command's own lines are
+/// read. The last lines contain the cause of a failure or part of the parsed output.
 #[tokio::test]
 async fn all_output_of_a_program_that_has_ended_is_read() {
     let mut slowly = |_, _: &str| {
@@ -71,7 +72,7 @@ async fn all_output_of_a_program_that_has_ended_is_read() {
     assert_eq!(output.stdout.lines().last(), Some("2000"));
 }
 
-/// Its pipe is never empty, and never closed.
+/// The descendant's pipe is never empty and never closed.
 #[tokio::test]
 async fn a_descendant_that_floods_holds_up_no_end() {
     let program = shell("timeout 60 yes & echo started >&2").leaves_background();

@@ -8,7 +8,7 @@ fn hold(pid: i32) -> Arc<Hold> {
     Arc::new(Hold::open(pid).expect("it can be held").expect("it runs"))
 }
 
-/// The next daemon holds the postmaster that this one held, and takes no other process for it.
+/// The next run of the daemon tracks the same postmaster and never mistakes another process for it.
 #[tokio::test]
 async fn a_postmaster_is_known_to_the_next_life_until_it_ends() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -50,7 +50,8 @@ async fn another_postmaster_is_noticed_and_no_other_moment() {
     assert!(noticed.is_ok());
 }
 
-/// A thread cannot be cancelled: it goes on clearing a directory that the next copy fills.
+/// A thread cannot be canceled, so it could keep clearing a directory that the next base backup
+/// writes to.
 #[tokio::test]
 async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
     let (held, done) = (Held::default(), Arc::new(Mutex::new(Vec::new())));
@@ -75,7 +76,7 @@ async fn late_work_of_a_cancelled_caller_ends_before_the_next_begins() {
     assert_eq!(*done.lock().expect("not poisoned"), ["first", "second"]);
 }
 
-/// Housekeeping and operations write them at the same time.
+/// Periodic maintenance and operations write the configuration files concurrently.
 #[test]
 fn files_that_were_begun_earlier_are_older() {
     let held = Held::default();
@@ -87,7 +88,8 @@ fn files_that_were_begun_earlier_are_older() {
     assert!(!held.has_newer_files(0), "files without a number are never old");
 }
 
-/// The next life of the daemon would take the new primary for a standby, and disarm its guard. Promise P1.
+/// Otherwise the next run of the daemon would mistake the new primary for a standby and disarm its
+/// guard. Promise P1.
 #[tokio::test]
 async fn no_order_to_promote_is_given_that_cannot_be_noted() {
     let dir = tempfile::tempdir().expect("a directory");

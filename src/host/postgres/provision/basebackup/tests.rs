@@ -12,7 +12,8 @@ fn finds_long_options_in_help() {
     assert!(options.contains("no-password") && !options.contains("slot"));
 }
 
-/// It would start, and be corrupt. Data on which a server has run recovers by itself.
+/// Such a copy would start but be corrupt. Data on which a server has already run recovers without
+/// a label.
 #[tokio::test]
 async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -29,7 +30,7 @@ async fn only_a_fresh_copy_of_a_running_server_needs_its_label() {
     assert!(recovers("in production").await);
 }
 
-/// It had taken hours, and was thrown away where pg_controldata found no memory once.
+/// A copy that took hours must not be discarded because pg_controldata ran out of memory once.
 #[tokio::test]
 async fn a_copy_that_could_not_be_looked_at_is_looked_at_again() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -65,7 +66,8 @@ fn a_waldir_with_wal_of_the_cluster_that_goes_is_free() {
     assert_eq!(server.waldir_is_free(&ours), Ok(()), "a person has emptied the data directory");
 }
 
-/// pgBackRest does not make the directory that it restores into: the next method had its turn.
+/// pgBackRest does not create the directory that it restores into, so it would fail and the next
+/// method would run instead.
 #[tokio::test]
 async fn a_method_that_keeps_data_finds_its_directory() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -81,7 +83,7 @@ async fn a_method_that_keeps_data_finds_its_directory() {
     }
 }
 
-/// The tool may not look, and mix a cluster with its copy. Promise P4.
+/// The tool may not check, and could mix the existing cluster with its copy. Promise P4.
 #[tokio::test]
 async fn a_method_restores_over_no_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -93,7 +95,7 @@ async fn a_method_restores_over_no_cluster() {
     assert_eq!(server.unfinished(), Ok(None));
 }
 
-/// A backup that the tool compresses itself is no data directory.
+/// A backup with client-side compression is not a data directory.
 #[tokio::test]
 async fn options_that_would_leave_no_data_directory_are_left_out() {
     let help = "echo ' --checkpoint=MODE --compress=METHOD --format=p|t --max-rate=RATE'";
@@ -115,7 +117,8 @@ async fn options_that_would_leave_no_data_directory_are_left_out() {
     }
 }
 
-/// A server that was killed leaves its lock; the guard knows a server by its working directory.
+/// A killed server leaves its lock file behind, and the guard identifies a server by its working
+/// directory.
 #[tokio::test]
 async fn a_method_finds_no_lock_and_makes_no_link() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -140,7 +143,7 @@ async fn a_method_finds_no_lock_and_makes_no_link() {
     assert_eq!(run("true".into(), false).await, Ok(()), "it was one before");
 }
 
-/// pg_basebackup finds it so when it was filled after Surus had looked.
+/// pg_basebackup reports this if the tablespace was populated after Surus checked it.
 #[tokio::test]
 async fn a_tablespace_that_was_in_use_is_not_removed() {
     for (reason, stays) in [("exists but is not empty", true), ("lost its source", false)] {
@@ -159,7 +162,8 @@ async fn a_tablespace_that_was_in_use_is_not_removed() {
     }
 }
 
-/// A power cut would leave empty files in it, under a mark that says that they are whole.
+/// Otherwise a power failure could leave empty files under a marker that declares the copy
+/// complete.
 #[tokio::test]
 async fn a_copy_that_cannot_be_flushed_is_not_whole() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -39,7 +39,8 @@ fn the_script_is_told_where_the_cluster_is_and_no_password() {
     assert_eq!(script_dsn(&to), wanted);
 }
 
-/// libpq knows one name of a server, and its certificate may have another: no cluster was ever created.
+/// libpq checks only one host name. If the certificate contained a different one, bootstrap would
+/// always fail.
 #[tokio::test]
 async fn the_script_gets_the_name_that_the_certificate_has() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -57,7 +58,7 @@ async fn the_script_gets_the_name_that_the_certificate_has() {
     assert_eq!(host("verify-ca", "db.example.com").await, "127.0.0.1");
 }
 
-/// It might go on writing into the new cluster.
+/// Such a process might continue to write to the new cluster.
 #[tokio::test]
 async fn what_a_method_leaves_running_is_ended() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -75,7 +76,8 @@ async fn what_a_method_leaves_running_is_ended() {
     assert!(left.is_empty(), "{pid} lives");
 }
 
-/// A power cut would leave empty files in it, under a mark that says that they are whole.
+/// Otherwise a power failure could leave empty files under a marker that declares the restore
+/// complete.
 #[tokio::test]
 async fn a_restore_that_cannot_be_flushed_is_not_done() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -89,7 +91,7 @@ async fn a_restore_that_cannot_be_flushed_is_not_done() {
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restoring));
 }
 
-/// pgBackRest does not make the directory that it restores into: no cluster was ever created.
+/// pgBackRest does not create the directory that it restores into, so bootstrap would always fail.
 #[tokio::test]
 async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -101,8 +103,8 @@ async fn a_method_that_needs_the_data_directory_finds_it_the_next_time() {
     server.custom_bootstrap(&method, "demo").await.expect("it is there by now");
 }
 
-/// Debian's pg_createcluster, by which its package of Patroni creates clusters, makes these files once: after an attempt
-/// that was killed no other succeeded. Those of an operator stay.
+/// Debian's Patroni package creates clusters with pg_createcluster, which does not overwrite these
+/// files, so every attempt after an interrupted one would fail. The operator's files are kept.
 #[tokio::test]
 async fn a_method_makes_the_configuration_anew() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -125,7 +127,7 @@ async fn a_method_makes_the_configuration_anew() {
     assert!(conf.exists());
 }
 
-/// The guard knows the server by its working directory.
+/// The guard identifies the server by its working directory.
 #[tokio::test]
 async fn a_method_makes_no_link_of_the_data_directory() {
     let dir = tempfile::tempdir().expect("a directory");

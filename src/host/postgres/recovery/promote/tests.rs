@@ -7,7 +7,7 @@ use crate::postgres::Connection;
 use crate::postgres::conf::files::{self, ConfFiles};
 use crate::postgres::testing::{answering, listening};
 
-/// That of a busy server takes minutes.
+/// A checkpoint on a busy server takes minutes.
 #[tokio::test]
 async fn a_checkpoint_has_no_time_limit() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -26,7 +26,8 @@ async fn a_checkpoint_has_no_time_limit() {
     assert!(login.contains("-c statement_timeout=0"), "{login}");
 }
 
-/// Each node that is rewound needs one on the leader's timeline. The leader may be at its limit.
+/// Every node that is rewound needs a checkpoint on the leader's timeline, and the leader may be
+/// fully loaded.
 #[tokio::test]
 async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -43,7 +44,8 @@ async fn a_timeline_that_has_a_checkpoint_gets_no_other() {
     assert!(!is_ordered(2).await && is_ordered(3).await);
 }
 
-/// A server that answers no question, and whose process the order to promote ends.
+/// Returns a server that responds to no query and whose process is terminated by the promotion
+/// signal.
 fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let server = Server { connection, ..Server::example(dir) };
@@ -53,7 +55,7 @@ fn that_ends_when_promoted(dir: &Path) -> (Server, std::process::Child) {
     (server, running)
 }
 
-/// The thread of a promotion that was called off works on for a moment: its file would promote the next
+/// The thread of a canceled promotion keeps running briefly. Its file would promote the next
 /// server, which follows another leader. Promise P1.
 #[tokio::test]
 async fn an_order_to_promote_is_written_in_its_turn() {
@@ -71,14 +73,14 @@ async fn an_order_to_promote_is_written_in_its_turn() {
     assert!(promoted.is_err_and(|why| why.says("died while it was promoted")));
 }
 
-/// Each member had its turn on a full disk, and none said so.
+/// Otherwise every member would try to promote on a full disk without reporting the cause.
 #[tokio::test]
 async fn a_server_that_dies_in_its_promotion_says_why() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, mut running) = that_ends_when_promoted(dir.path());
     let (log, before) = (server.log_path(), "FATAL:  of before\n");
     std::fs::write(&log, before).expect("written");
-    // Each promotion of a standby that streams begins so.
+    // Every promotion of a streaming standby logs this first.
     let begins = "FATAL:  terminating walreceiver process due to administrator command\n";
     let dies = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
@@ -91,7 +93,7 @@ async fn a_server_that_dies_in_its_promotion_says_why() {
     assert_eq!(said, "PostgreSQL died while it was promoted: PANIC:  no room");
 }
 
-/// The housekeeping may reload a server in the very moment of its start, which would fail.
+/// Periodic maintenance may reload a server just as it starts, which would make the start fail.
 #[tokio::test]
 async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -108,7 +110,7 @@ async fn a_process_that_is_becoming_a_server_is_not_ended_by_a_reload() {
     assert!(lives && reloading.is_err(), "{reloading:?}");
 }
 
-/// A history file may be of a timeline that was only set aside.
+/// A history file may belong to a timeline that was only reserved.
 #[test]
 fn the_newest_timeline_is_that_of_a_segment() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -121,7 +123,8 @@ fn the_newest_timeline_is_that_of_a_segment() {
     assert_eq!(server.newest_timeline(), Ok(0x1A));
 }
 
-/// Its facts may be older than a promotion: the next start would make a standby of the primary.
+/// The caller's facts may predate a promotion, and the next start would then turn the primary into
+/// a standby.
 #[tokio::test]
 async fn a_reload_leaves_the_signal_files_as_they_are() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -21,7 +21,7 @@ fn numbers_that_an_earlier_leader_may_have_used_are_skipped() {
     assert!(!file(7).exists());
 }
 
-/// PostgreSQL takes the highest number for the newest timeline, and asks for its WAL for ever.
+/// PostgreSQL would treat the highest ID as the newest timeline and wait for its WAL forever.
 #[test]
 fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -39,8 +39,8 @@ fn leftovers_of_a_failed_promotion_go_and_a_way_stays() {
     assert!(server.remove_skipped().is_err(), "it is no directory");
 }
 
-/// The archive takes the leader's way for each number between; pg_wal keeps a file that is no
-/// way.
+/// The archive receives the leader's history for each skipped ID, while pg_wal keeps the
+/// placeholder.
 #[tokio::test]
 async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -72,8 +72,9 @@ async fn skipped_numbers_are_a_way_in_the_archive_and_none_in_pg_wal() {
     assert!(matches!(passage, Ok(Passage::Lacks(numbers, _)) if numbers == [4, 3]), "none runs");
 }
 
-/// The leader of timeline 5 ended when the archive had its own history, and a restore to `latest` ended at 2 for
-/// ever. Its daemon had also left a way in pg_wal, which a replica could follow into nothing.
+/// The leader of timeline 5 failed after archiving only its own history, so a restore to `latest`
+/// would always stop at timeline 2. Its daemon also left a real history under a skipped ID in
+/// pg_wal, which a replica could follow to a timeline that does not exist.
 #[tokio::test]
 async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -96,7 +97,7 @@ async fn what_an_earlier_leader_had_no_time_to_archive_is_archived_by_the_next()
     assert_eq!(again, Ok(Passage::Whole), "it has all of them: nobody is warned");
 }
 
-/// PostgreSQL hands a history to the archive only at the promotion, and a restore to that timeline failed.
+/// PostgreSQL archives a history only at promotion, so a restore to that timeline would fail.
 /// Source: greenplum-db/gpdb#16307.
 #[tokio::test]
 async fn a_history_of_a_time_without_an_archive_is_archived_later() {
@@ -113,7 +114,8 @@ async fn a_history_of_a_time_without_an_archive_is_archived_later() {
     assert!(archived.exists());
 }
 
-/// PostgreSQL takes histories first: it archived no WAL until a person had removed the note.
+/// PostgreSQL archives histories first, so it would archive no WAL until the operator removed the
+/// status file.
 #[tokio::test]
 async fn a_history_that_a_dead_daemon_gave_to_the_archiver_is_withdrawn() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -127,7 +129,7 @@ async fn a_history_that_a_dead_daemon_gave_to_the_archiver_is_withdrawn() {
     assert!(!waits.exists());
 }
 
-/// A reader would take one of those numbers for the newest timeline, and wait for its WAL for ever.
+/// A reader would mistake one of these IDs for the newest timeline and wait for its WAL forever.
 #[tokio::test]
 async fn skipped_numbers_wait_for_the_leaders_own_history() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -139,7 +141,7 @@ async fn skipped_numbers_wait_for_the_leaders_own_history() {
     assert!(!file(dir.path(), 2).exists() && !file(dir.path(), 3).exists());
 }
 
-/// PostgreSQL then refuses every copy, and a person has to put the file back.
+/// PostgreSQL then refuses every base backup until the operator restores the file.
 #[tokio::test]
 async fn a_leader_without_its_own_history_is_noticed() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -149,7 +151,8 @@ async fn a_leader_without_its_own_history_is_noticed() {
     assert_eq!(server.archive_way_to(3, &Archiving::Off).await, Ok(Passage::Whole));
 }
 
-/// PostgreSQL refuses such a copy at each start ("requested timeline … is not a child of this server's history").
+/// PostgreSQL rejects such a copy at every start ("requested timeline … is not a child of this
+/// server's history").
 #[test]
 fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -171,7 +174,8 @@ fn a_copy_recovers_only_on_the_way_to_the_newest_timeline() {
     assert!(is_off(0x900, 0, Some(0x500)));
 }
 
-/// A member that was copied late has no older histories, and its replicas ask for all of them.
+/// A member that was created recently lacks the older histories, but its replicas request all of
+/// them.
 #[tokio::test]
 async fn what_a_copy_lacks_is_filled_in() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -182,7 +186,7 @@ async fn what_a_copy_lacks_is_filled_in() {
     assert_eq!(server.history_text(3).expect("read").as_deref(), Some(NO_WAY));
 }
 
-/// A late copy of an old cluster lacks hundreds, and each is made durable.
+/// A recent copy of an old cluster lacks hundreds of histories, and each is written durably.
 #[tokio::test]
 async fn many_histories_keep_no_other_change_waiting() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -211,7 +215,8 @@ async fn histories_are_written_in_their_turn() {
     assert!(asked.exists() && file(&wal, 3).exists());
 }
 
-/// Between two turns the data may have been rewound, and have come to that timeline by another way.
+/// Between two batches, the data may have been rewound and have reached that timeline through a
+/// different history.
 #[test]
 fn histories_of_a_way_that_was_left_are_not_written() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use super::*;
 use crate::postgres::testing::{answering, control_data, with_programs};
 
-/// PostgreSQL breaks its lines after 76 characters.
+/// PostgreSQL wraps Base64 output after 76 characters.
 #[test]
 fn the_state_of_a_slot_is_read_over_its_lines() {
     assert_eq!(bytes_of("c2xv\ndA==\n"), Ok(b"slot".to_vec()));
@@ -28,7 +28,8 @@ fn wanted_slots_are_put_into_place_while_there_is_room() {
     assert_eq!(server.install_slots(&wanted, 9), Ok(vec![]), "each is tried once");
 }
 
-/// With it its snapshot has gone, and a consumer of the copy would miss changes. Nor is one whose WAL is not here.
+/// The snapshot of such a slot has been removed, so a consumer of the copy would miss changes. A
+/// slot whose WAL is missing locally is not staged either.
 #[tokio::test]
 async fn a_slot_that_moves_while_it_is_read_is_not_taken() {
     for (moves, has_wal) in [(false, true), (true, true), (false, false)] {
@@ -53,7 +54,7 @@ async fn a_slot_that_moves_while_it_is_read_is_not_taken() {
     }
 }
 
-/// Without its WAL the copy of a slot could not be used.
+/// A copied slot is unusable without its WAL.
 #[test]
 fn the_wal_of_a_slot_is_looked_for_on_every_timeline() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -65,7 +66,7 @@ fn the_wal_of_a_slot_is_looked_for_on_every_timeline() {
     assert_eq!(found, [Ok(false), Ok(true), Ok(false)]);
 }
 
-/// The example begins at 0/3000028.
+/// The example slot's restart LSN is 0/3000028.
 #[test]
 fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -80,7 +81,7 @@ fn the_snapshot_of_a_slot_is_put_into_place_with_it() {
     assert_eq!(fs::read(snapshots.join("0-3000028.snap")).expect("it is there"), snapshot);
 }
 
-/// The daemon may end while it writes one, and then no start would go on.
+/// If the daemon exits while it writes a slot, the remains must not block all later starts.
 #[test]
 fn half_a_slot_of_an_earlier_attempt_is_not_in_the_way() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -3,7 +3,7 @@ use crate::postgres::testing::comes_early;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// All that is kept is offered, however many the archive refuses.
+/// Tries to archive all preserved files, regardless of how many fail.
 async fn offer(server: &Server, command: &str) -> Handed {
     server.offer_kept(&by(command), MINUTE, &mut String::new()).await.expect("offered")
 }
@@ -33,7 +33,7 @@ fn histories_come_first_and_strange_names_never() {
     assert_eq!(names.len(), 3);
 }
 
-/// The archive has the first, then goes out of order, then is mended.
+/// The archive accepts the first file, then fails, and is then fixed.
 #[tokio::test]
 async fn what_the_archive_refuses_is_kept_and_offered_again() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -59,7 +59,8 @@ async fn what_the_archive_refuses_is_kept_and_offered_again() {
     assert!(!place.exists());
 }
 
-/// The former leader followed the next one a minute later. Source: patroni/patroni#1905.
+/// Otherwise the former leader would follow the new leader a minute later. Source:
+/// patroni/patroni#1905.
 #[tokio::test]
 async fn an_archive_that_hangs_is_asked_once() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -70,7 +71,7 @@ async fn an_archive_that_hangs_is_asked_once() {
     assert!(begun.elapsed() < MINUTE / 6, "it took {:?}", begun.elapsed());
 }
 
-/// The command is that of PostgreSQL's manual.
+/// The command is the example from the PostgreSQL manual.
 #[tokio::test]
 async fn a_file_that_the_archive_has_already_keeps_no_others_waiting() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -85,7 +86,7 @@ async fn a_file_that_the_archive_has_already_keeps_no_others_waiting() {
     assert_eq!((&offered.archived[..], &offered.left[..]), (&names[1..], &names[..1]));
 }
 
-/// The archive may take all its time to refuse the first ones, which it has already.
+/// The archive may use up the entire time rejecting the first files, which it already has.
 #[tokio::test]
 async fn the_next_offer_begins_where_time_ran_out() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -116,8 +117,8 @@ async fn wal_that_is_kept_is_archived_from_a_directory_of_any_name() {
     }
 }
 
-/// A command that writes the data directory before the path never took a kept file, nor did pgBackRest with
-/// `archive-async`. Source: patroni/patroni#430.
+/// Otherwise neither a command that prepends the data directory to the path nor pgBackRest with
+/// `archive-async` could archive a preserved file. Source: patroni/patroni#430.
 #[tokio::test]
 async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -132,7 +133,7 @@ async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
     assert_eq!(offer(&server, &command).await.archived, names);
     assert!(archive.join(&names[1]).exists() && !place.exists());
 
-    // What is above a data directory behind a link is not what is above the link.
+    // If the data directory is a symlink, its real parent differs from the parent of the symlink.
     let other = dir.path().join("other");
     fs::create_dir(&other).expect("mkdir");
     fs::rename(&data, other.join("disk")).expect("moved");
@@ -142,7 +143,7 @@ async fn a_kept_file_is_offered_as_postgresql_offers_its_own() {
     assert_eq!(offer(&server, &format!("cp %p {to}/%f")).await.archived, names);
 }
 
-/// An archiver that works ahead would fail at a note without its file, for ever.
+/// An asynchronous archiver would fail forever on a status file without its WAL file.
 #[tokio::test]
 async fn a_kept_file_outlives_the_note_that_it_waits() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -155,7 +156,7 @@ async fn a_kept_file_outlives_the_note_that_it_waits() {
     assert!(offered.is_err() && place.join(&names[0]).exists());
 }
 
-/// A second cluster in the same place begins with the same names.
+/// A second cluster in the same location starts with the same segment names.
 #[tokio::test]
 async fn kept_wal_of_an_earlier_cluster_stays() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -179,7 +180,7 @@ async fn kept_wal_of_an_earlier_cluster_stays() {
     assert_eq!(server.kept_for_archive().expect("read"), names);
 }
 
-/// Else the next attempt would remove what was to be kept.
+/// Otherwise the next attempt would remove data that was meant to be preserved.
 #[tokio::test]
 async fn a_move_that_was_begun_stays_noted() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -192,7 +193,8 @@ async fn a_move_that_was_begun_stays_noted() {
     assert_eq!(server.kept_for_archive().expect("read"), waiting);
 }
 
-/// The thread of a removal that was called off works on for a moment: its mark would condemn the next copy.
+/// The thread of a canceled removal keeps running briefly, and its marker would get the next copy
+/// removed.
 #[tokio::test]
 async fn a_removal_is_noted_in_its_turn() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -245,7 +247,7 @@ async fn a_file_that_waits_no_more_needs_no_mark() {
     assert!(refused.says("could not rename"), "{refused}");
 }
 
-/// Only an archive that refuses one file after the other is away. The first reason counts.
+/// Only consecutive failures mean that the archive is unavailable. The first error is reported.
 #[tokio::test]
 async fn single_refusals_do_not_end_the_work() {
     let dir = tempfile::tempdir().expect("a directory");
