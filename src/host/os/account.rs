@@ -1,5 +1,5 @@
-//! The account that programs run as when the daemon is root: the data directory's owner, or
-//! `postgres`.
+//! Determines the OS user that external commands run as when the daemon runs as root: the owner of
+//! the data directory, or `postgres`.
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -7,24 +7,24 @@ use std::path::{Path, PathBuf};
 
 use surus_pure::problem::{Problem, problem};
 
-/// A system account with everything a program needs of it.
+/// An OS user, with the attributes needed to run a command as that user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     /// Login name.
     pub name: String,
-    /// User id.
+    /// User ID.
     pub uid: u32,
     /// Primary group.
     pub gid: u32,
     /// Supplementary groups, `gid` included.
     pub groups: Vec<u32>,
-    /// Home directory; programs get it as HOME.
+    /// Home directory, passed to commands as HOME.
     pub home: PathBuf,
 }
 
 impl Account {
-    /// The account for a data directory; `None` unless the daemon is root. Never root itself:
-    /// PostgreSQL refuses to run as root.
+    /// Returns the OS user for a data directory, or `None` unless the daemon runs as root. The
+    /// result is never root, because PostgreSQL refuses to run as root.
     pub fn for_data_dir(data_dir: &Path) -> Result<Option<Account>, Problem> {
         if !rustix::process::geteuid().is_root() {
             return Ok(None);
@@ -58,9 +58,9 @@ impl Account {
         .ok_or_else(|| problem!("the data directory belongs to uid {uid}, which has no account"))
     }
 
-    /// Takes this identity permanently, in a forked child before its exec.
+    /// Switches permanently to this user. Call it in a forked child before exec.
     ///
-    /// Only async-signal-safe calls: no allocation, no locks.
+    /// Uses only async-signal-safe calls, without allocation or locks.
     pub fn assume(&self) -> io::Result<()> {
         // SAFETY: plain system calls with a pointer to a live slice.
         let failed = unsafe {
@@ -71,10 +71,10 @@ impl Account {
         if failed { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 
-    /// Takes this identity as the effective one of the calling thread alone.
+    /// Makes this user the effective identity of the calling thread only.
     ///
     /// # Errors
-    /// The kernel refuses, for example because the daemon is not root.
+    /// Returns an error if the kernel refuses, for example because the daemon does not run as root.
     pub fn assume_in_thread(&self) -> io::Result<()> {
         let gid = rustix::process::Gid::from_raw(self.gid);
         let uid = rustix::process::Uid::from_raw(self.uid);
@@ -86,14 +86,14 @@ impl Account {
         Ok(())
     }
 
-    /// Gives a file or directory (not what a symlink points to) to this account.
+    /// Makes this user the owner of a file or directory, without following a symlink.
     pub fn own(&self, path: &Path) -> io::Result<()> {
         std::os::unix::fs::lchown(path, Some(self.uid), Some(self.gid))
     }
 }
 
-/// True when a symbolic link on the way belongs neither to root nor to `owner`: its maker would
-/// choose the account that PostgreSQL runs as.
+/// Returns true if the path contains a symlink that is owned by neither root nor `owner`. The
+/// creator of that symlink could choose the OS user that PostgreSQL runs as.
 fn link_of_another(data_dir: &Path, owner: u32) -> bool {
     data_dir.ancestors().any(|path| {
         let meta = std::fs::symlink_metadata(path);
@@ -105,14 +105,14 @@ fn lookup(
     call: impl Fn(*mut libc::passwd, *mut libc::c_char, usize, *mut *mut libc::passwd) -> i32,
 ) -> Option<Account> {
     let mut buffer = vec![0; 16 * 1024];
-    // SAFETY: passwd is a plain C struct; all zeroes is a value of it.
+    // SAFETY: passwd is a plain C struct for which all zeroes is a valid value.
     let mut entry: libc::passwd = unsafe { std::mem::zeroed() };
     let mut found = std::ptr::null_mut();
     let code = call(&mut entry, buffer.as_mut_ptr(), buffer.len(), &mut found);
     if code != 0 || found.is_null() {
         return None;
     }
-    // SAFETY: on success both strings lie in `buffer`, which is alive.
+    // SAFETY: on success both strings are stored in `buffer`, which is still alive.
     let (name, home) = unsafe { (CStr::from_ptr(entry.pw_name), CStr::from_ptr(entry.pw_dir)) };
     Some(Account {
         name: name.to_string_lossy().into_owned(),
@@ -126,7 +126,7 @@ fn lookup(
 fn groups(name: &CStr, gid: u32) -> Vec<u32> {
     let mut groups = vec![0; 256];
     let mut count = groups.len() as i32;
-    // SAFETY: `count` says how many the vector can hold.
+    // SAFETY: `count` is the length of the vector.
     let code = unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &mut count) };
     if code < 0 {
         return vec![gid];
@@ -151,7 +151,7 @@ mod tests {
         assert!(Account::by_name("no-such-account").expect_err("none").says("no-such"));
     }
 
-    /// It would choose the account that PostgreSQL runs as.
+    /// The owner of such a symlink could choose the OS user that PostgreSQL runs as.
     #[test]
     fn a_link_of_another_account_is_noticed() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -185,7 +185,7 @@ mod tests {
         assert!(user(&link).expect_err("its maker would choose").says("leads to uid"));
     }
 
-    /// One group more than the account has would be root's.
+    /// Any extra group would have been inherited from root.
     #[tokio::test]
     async fn a_program_has_the_identity_of_its_account_alone() {
         if !rustix::process::geteuid().is_root() {
@@ -207,7 +207,8 @@ mod tests {
         }
     }
 
-    /// The change of identity takes back what was ordered before it: half a copy would go on beside the next daemon's.
+    /// Changing the user ID clears the parent death signal. Without that signal, an unfinished base
+    /// backup would keep running concurrently with that of the next daemon.
     #[tokio::test]
     async fn a_program_of_another_account_ends_with_its_daemon() {
         let Ok(nobody) = Account::by_name("nobody") else { return };

@@ -1,14 +1,14 @@
-//! Access to files and directories that another account could have created or replaced.
+//! Safe access to files and directories that another OS user could have created or replaced.
 //!
-//! A daemon that runs as root would follow a symbolic link of PostgreSQL's account to places where
-//! that account itself may not go. So root's rights are used only where every directory on the way
-//! is root's alone; everywhere else the thread takes the file-system identity of PostgreSQL's
-//! account (setfsuid(2)) while it works. The kernel judges each access: there is no moment between
-//! a look and its use, and links that are legitimate (pg_wal, tablespaces, a data directory on
-//! another disk) go on working.
+//! A daemon that runs as root could follow a symlink created by the PostgreSQL OS user to a path
+//! that this user cannot access. Root privileges are therefore used only if every directory in the
+//! path is writable by root alone. For all other paths, the thread assumes the file system identity
+//! of the PostgreSQL OS user (setfsuid(2)). The kernel checks each access, so there is no race
+//! between check and use, and legitimate symlinks (pg_wal, tablespaces, a data directory on another
+//! disk) keep working.
 //!
-//! Invariant: outside of this file nothing below a data directory, its configuration directory or
-//! a passfile's directory is opened, created, renamed, removed or given away.
+//! Invariant: only this module opens, creates, renames, removes or changes the owner of anything
+//! under a data directory, its configuration directory or the directory of a password file.
 mod readers;
 
 use std::fs::{self, OpenOptions, Permissions};
@@ -23,43 +23,46 @@ use crate::postgres::Server;
 use readers::{Readers, holds_secret, mode_of};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Longest file that is read whole, in bytes: PostgreSQL's account can make one larger than the memory.
+/// Maximum size in bytes of a file that is read into memory. The PostgreSQL OS user could create a
+/// file that is larger than the memory.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// File accesses with the rights that are due at each path. All of them block.
+/// File operations that use the appropriate privileges for each path. All of them block.
 #[derive(Clone, Copy, Debug)]
 pub struct Files<'a>(Option<&'a Account>);
 
 impl Server {
-    /// Accesses to this server's files.
+    /// Returns the accessor for this server's files.
     pub fn files(&self) -> Files<'_> {
         Files::of(self.run_as.as_ref())
     }
 }
 
 impl<'a> Files<'a> {
-    /// Accesses for a server that runs as `account`; `None` unless the daemon is root.
+    /// Returns the accessor for a server that runs as `account`, which is `None` unless the daemon
+    /// runs as root.
     pub fn of(account: Option<&'a Account>) -> Files<'a> {
         Files(account)
     }
 
-    /// Does `work` on the name `path` with the rights that are due there.
+    /// Runs `work` on `path` with the privileges that are appropriate for that path.
     ///
     /// # Errors
-    /// Those of `work`, and where the rights cannot be taken.
+    /// Returns the error of `work`, or an error if the identity cannot be switched.
     pub fn at<T>(self, path: &Path, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.with(path, false, work)
     }
 
-    /// The same for work below the directory `dir`.
+    /// Like [`Files::at`], for operations inside the directory `dir`.
     pub fn below<T>(self, dir: &Path, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.with(dir, true, work)
     }
 
-    /// Does `work` with the rights of PostgreSQL's account wherever it leads: for a path that this account names.
+    /// Runs `work` as the PostgreSQL OS user, regardless of the path. Use it for paths that this
+    /// user controls.
     ///
     /// # Errors
-    /// As [`Files::at`].
+    /// See [`Files::at`].
     pub fn by_account<T>(self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let _acting = self.0.map(Acting::begin).transpose()?;
         work()
@@ -78,18 +81,20 @@ impl<'a> Files<'a> {
         work()
     }
 
-    /// True when root alone can change what lies at `path`; always true unless the daemon is root.
+    /// Returns true if only root can replace `path`. Always true unless the daemon runs as root.
     pub fn may_give_away(self, path: &Path) -> bool {
         self.0.is_none() || is_roots(path, false)
     }
 
-    /// Text of a file; `None` where there is none. A path that is no regular file is an error.
+    /// Returns the text of a file, or `None` if it does not exist. Fails if the path is not a
+    /// regular file.
     pub fn read(self, path: &Path) -> Result<Option<String>, Problem> {
         let bytes = self.read_bytes(path)?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    /// Content of a file; `None` where there is none. A path that is no regular file is an error.
+    /// Returns the contents of a file, or `None` if it does not exist. Fails if the path is not a
+    /// regular file.
     pub fn read_bytes(self, path: &Path) -> Result<Option<Vec<u8>>, Problem> {
         match self.at(path, || read_regular(path)) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -98,12 +103,12 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// Removes a file that may be absent.
+    /// Removes a file if it exists.
     pub fn remove(self, path: &Path) -> Result<(), Problem> {
         self.removes(path).map(drop)
     }
 
-    /// As [`Files::remove`], durable before this returns.
+    /// Like [`Files::remove`], but the removal is durable when this returns.
     pub fn remove_for_good(self, path: &Path) -> Result<(), Problem> {
         match (self.removes(path)?, path.parent()) {
             (true, Some(dir)) => self.sync_dir(dir),
@@ -111,12 +116,13 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// Removes a file; false where there is none.
+    /// Removes a file. Returns false if it did not exist.
     fn removes(self, path: &Path) -> Result<bool, Problem> {
         match self.at(path, || fs::remove_file(path)) {
             Ok(()) => Ok(true),
             Err(error) if is_absent(&error) => Ok(false),
-            // The kernel refuses that before it looks, and `/` of a container may be such a one.
+            // The kernel reports a read-only file system before it checks whether the file exists,
+            // and a container's `/` may be read-only.
             Err(error)
                 if error.kind() == io::ErrorKind::ReadOnlyFilesystem && !self.is_there(path)? =>
             {
@@ -126,20 +132,20 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// True when the path exists, links followed.
+    /// Returns true if the path exists, following symlinks.
     ///
     /// # Errors
-    /// It cannot be determined.
+    /// Returns an error if existence cannot be determined.
     pub fn is_there(self, path: &Path) -> Result<bool, Problem> {
         self.at(path, || path.try_exists())
             .context(format_args!("could not look at {}", path.display()))
     }
 
-    /// Makes an empty file that a running server looks for. It is not flushed, as clients wait for that server: the
-    /// next one removes it unread.
+    /// Creates an empty signal file for a running server. The file is not synced, because clients
+    /// are waiting for that server and the next server would remove the file without reading it.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// Returns an error if the file cannot be created.
     pub fn signal(self, path: &Path) -> Result<(), Problem> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
@@ -147,8 +153,8 @@ impl<'a> Files<'a> {
         made.map(drop).context(format_args!("could not write {}", path.display()))
     }
 
-    /// Replaces a file of PostgreSQL's atomically, durable before this returns. Who could read it may read
-    /// it again, unless it holds a secret.
+    /// Replaces a PostgreSQL file atomically and durably. Read permissions are preserved unless the
+    /// text contains a secret.
     pub fn write(self, path: &Path, text: &str) -> Result<(), Problem> {
         if holds_secret(text) {
             return self.write_private(path, text);
@@ -156,28 +162,29 @@ impl<'a> Files<'a> {
         self.write_bytes(path, text.as_bytes())
     }
 
-    /// As [`Files::write`], for any content.
+    /// Like [`Files::write`], for arbitrary bytes.
     pub fn write_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
         self.put(path, content, Readers::AsBefore, true)
     }
 
-    /// As [`Files::write`], readable by PostgreSQL's account only (0600).
+    /// Like [`Files::write`], but only the PostgreSQL OS user can read the file (mode 0600).
     pub fn write_private(self, path: &Path, text: &str) -> Result<(), Problem> {
         self.write_private_bytes(path, text.as_bytes())
     }
 
-    /// As [`Files::write_private`], for any content.
+    /// Like [`Files::write_private`], for arbitrary bytes.
     pub fn write_private_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
         self.put(path, content, Readers::Owner, true)
     }
 
-    /// As [`Files::write_private`], but in a directory that only root can change the file stays
-    /// root's.
+    /// Like [`Files::write_private`], but the file remains owned by root if only root can modify
+    /// its directory.
     pub fn write_note(self, path: &Path, text: &str) -> Result<(), Problem> {
         self.put(path, text.as_bytes(), Readers::Owner, false)
     }
 
-    /// As [`Files::write`], where the text differs; false where it is the same.
+    /// Like [`Files::write`], but only if the text differs. Returns false if the file was already
+    /// up to date.
     pub fn write_if_changed(self, path: &Path, text: &str) -> Result<bool, Problem> {
         match self.read(path) {
             Ok(Some(present)) if present == text => Ok(false),
@@ -185,9 +192,9 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// As [`Files::write_if_changed`], for rules that an operator may keep elsewhere: a symbolic link stays, and the
-    /// file that it leads to is replaced. Where that cannot be, as in a mount that is read-only, the link is replaced:
-    /// PostgreSQL would not start without its rules.
+    /// Like [`Files::write_if_changed`], for rule files that the operator may store elsewhere. A
+    /// symlink is kept and its target is replaced. If that fails, for example on a read-only mount,
+    /// the symlink itself is replaced, because PostgreSQL would not start without its rules.
     pub fn write_behind_link(self, path: &Path, text: &str) -> Result<bool, Problem> {
         if self.read(path).is_ok_and(|present| present.as_deref() == Some(text)) {
             return Ok(false);
@@ -210,7 +217,8 @@ impl<'a> Files<'a> {
         self.put_at(path, |path| Ok(path.to_owned()), content, (readers, give))
     }
 
-    /// `place` finds the file that is written for `path`, with the rights that are due there.
+    /// Writes the file that `resolve` resolves `path` to, with the privileges that are appropriate
+    /// for `path`.
     fn put_at(
         self,
         path: &Path,
@@ -221,19 +229,21 @@ impl<'a> Files<'a> {
         let give = self.0.filter(|_| give && is_roots(path, false));
         let put = || put(&place(path)?, content, readers, give);
         let done = match self.at(path, put) {
-            // The draft was removed from the directory: once again, under another name.
+            // The temporary file was removed from the directory, so retry once under a new name.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.at(path, put),
             done => done,
         };
         done.context(format_args!("could not write {}", path.display()))
     }
 
-    /// Creates a missing directory with those above it; root gives it to PostgreSQL's account.
+    /// Creates a directory and its parents if it is missing. A daemon that runs as root makes the
+    /// PostgreSQL OS user its owner.
     pub fn make_dir(self, dir: &Path) -> io::Result<()> {
         self.make_dir_with(dir, 0o777)
     }
 
-    /// As [`Files::make_dir`]; a new one never has more than this mode. Those above it are as any others.
+    /// Like [`Files::make_dir`], but a new directory never has more permissions than `mode`. Its
+    /// parents get the default mode.
     fn make_dir_with(self, dir: &Path, mode: u32) -> io::Result<()> {
         if self.at(dir, || dir.try_exists())? {
             return Ok(());
@@ -248,14 +258,15 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// As [`Files::make_dir`]; a new one gets the mode of the directory `like`, which keeps the same accounts out.
+    /// Like [`Files::make_dir`], but a new directory gets the mode of `like`, so that it excludes
+    /// the same users.
     pub fn make_dir_like(self, dir: &Path, like: &Path) -> io::Result<()> {
         if self.at(dir, || dir.try_exists())? {
             return Ok(());
         }
         let mode = self.at(like, || fs::metadata(like))?.permissions();
         self.make_dir_with(dir, mode.mode() & 0o777)?;
-        // The umask may keep out more of them.
+        // The umask may have removed some of the permissions.
         self.at(dir, || fs::set_permissions(dir, mode))
     }
 
@@ -266,8 +277,8 @@ impl<'a> Files<'a> {
             .context(format_args!("could not flush {}", dir.display()))
     }
 
-    /// Entries of a directory, sorted, without dot-names and `lost+found`; empty where it is
-    /// absent.
+    /// Returns the sorted entries of a directory, without dot files and `lost+found`. The result is
+    /// empty if the directory does not exist.
     pub fn entries(self, dir: &Path) -> Result<Vec<PathBuf>, Problem> {
         let named = |error: io::Error| format!("could not read {}: {error}", dir.display());
         let all = match self.below(dir, || fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()) {
@@ -281,8 +292,8 @@ impl<'a> Files<'a> {
         Ok(found)
     }
 
-    /// True without a control file and without entries other than dot-names and `lost+found` (rule
-    /// E-1).
+    /// Returns true if there is no control file and no entry other than dot files and `lost+found`
+    /// (rule E-1).
     pub fn is_empty(self, data_dir: &Path) -> Result<bool, Problem> {
         if self.is_there(&data_dir.join("global/pg_control"))? {
             return Ok(false);
@@ -291,7 +302,8 @@ impl<'a> Files<'a> {
     }
 }
 
-/// True for dot-names and `lost+found`, which a directory that counts as empty may have.
+/// Returns true for dot files and `lost+found`, which may exist in a directory that is treated as
+/// empty.
 pub fn is_not_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('.') || name == "lost+found"
@@ -301,8 +313,8 @@ pub(crate) fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Reads a regular file; opened without blocking, as a pipe in its place would never answer. /dev/null counts as an
-/// empty one: Stolon links postgresql.auto.conf to it.
+/// Reads a regular file. It is opened in non-blocking mode, because opening a FIFO would block
+/// forever. /dev/null is treated as an empty file, because Stolon links postgresql.auto.conf to it.
 fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     let meta = file.metadata()?;
@@ -313,7 +325,7 @@ fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("it is no regular file"));
     }
     let mut bytes = Vec::new();
-    // It may grow meanwhile.
+    // Limit the read itself, because the file may be growing.
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than any file that belongs there"));
@@ -321,7 +333,7 @@ fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The file that a symbolic link leads to; `path` itself where it is no link, or leads to nothing.
+/// Returns the target of a symlink, or `path` itself if it is not a symlink or is dangling.
 fn behind_link(path: &Path) -> io::Result<PathBuf> {
     if !path.is_symlink() {
         return Ok(path.to_owned());
@@ -347,7 +359,8 @@ fn put(path: &Path, content: &[u8], readers: Readers, give: Option<&Account>) ->
     fs::File::open(dir)?.sync_all()
 }
 
-/// Name of a draft that no other process uses: two daemons may write one passfile.
+/// Returns a temporary file name that is unique across processes, because two daemons may write the
+/// same password file.
 fn draft_name(path: &Path) -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -356,7 +369,7 @@ fn draft_name(path: &Path) -> String {
 }
 
 fn write_new(path: &Path, content: &[u8], mode: u32, give: Option<&Account>) -> io::Result<()> {
-    // An earlier process with the same pid may have left this file.
+    // An earlier process with the same PID may have left this file behind.
     let _ = fs::remove_file(path);
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);

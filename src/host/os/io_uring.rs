@@ -1,7 +1,8 @@
-//! Whether the kernel gives PostgreSQL's account an io_uring, for which `io_method` may ask from version 18 on.
+//! Checks whether the kernel allows the PostgreSQL OS user to use io_uring, which `io_method` can
+//! select since PostgreSQL 18.
 //!
-//! Containers and some distributions refuse it, and PostgreSQL ends at its start. Source:
-//! cloudnative-pg/cloudnative-pg#10446.
+//! Containers and some distributions disable io_uring, and PostgreSQL then exits at startup.
+//! Source: cloudnative-pg/cloudnative-pg#10446.
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
@@ -13,17 +14,18 @@ use tokio::process::Command;
 use super::account::Account;
 use crate::os::environment::clean_environment;
 
-/// True where PostgreSQL could not begin one; false also where that cannot be told.
+/// Returns true if PostgreSQL could not set up an io_uring. Returns false if this cannot be
+/// determined.
 pub async fn is_refused(run_as: Option<&Account>) -> bool {
     is_refused_to_child(run_as, begin).await
 }
 
-/// Longest wait for the child.
+/// Timeout for the child process.
 const LIMIT: Duration = Duration::from_secs(5);
 
 type Attempt = fn() -> io::Result<()>;
 
-/// A child makes the attempt: a filter of system calls may end the process that does.
+/// Makes the attempt in a child process, because a system call filter may kill the caller.
 async fn is_refused_to_child(run_as: Option<&Account>, attempt: Attempt) -> bool {
     let mut command = Command::new("true");
     command.stdin(Stdio::null()).kill_on_drop(true);
@@ -35,7 +37,7 @@ async fn is_refused_to_child(run_as: Option<&Account>, attempt: Attempt) -> bool
             if let Some(account) = &run_as {
                 account.assume()?;
             }
-            // Until its exec it holds a copy of the daemon's memory, with the passwords.
+            // Until exec, the child has a copy of the daemon's memory, including passwords.
             set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
             attempt()
         });
@@ -47,9 +49,9 @@ async fn is_refused_to_child(run_as: Option<&Account>, attempt: Attempt) -> bool
     }
 }
 
-/// Begins a small one, which ends with the exec.
+/// Sets up a small io_uring, which is closed on exec.
 fn begin() -> io::Result<()> {
-    // More than the 120 bytes of `struct io_uring_params`.
+    // Larger than the 120 bytes of `struct io_uring_params`.
     let mut params = [0_u64; 32];
     // SAFETY: a system call with a pointer to live memory of that size.
     match unsafe { libc::syscall(libc::SYS_io_uring_setup, 1_u32, params.as_mut_ptr()) } {
@@ -62,7 +64,7 @@ fn begin() -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Lack of memory or of descriptors may pass until the next start.
+    /// A shortage of memory or file descriptors may be over by the next start.
     #[tokio::test]
     async fn only_a_refusal_by_the_kernel_counts() {
         let may_come: [Attempt; 2] =

@@ -1,4 +1,5 @@
-//! The rights of an access to a file: root's, or those of PostgreSQL's account.
+//! Decides whether a file is accessed as root or as the PostgreSQL OS user, and switches the
+//! thread's identity.
 use std::ffi::OsString;
 use std::fs;
 use std::io;
@@ -9,13 +10,13 @@ use rustix::process::{DumpableBehavior, Signal};
 
 use super::account::Account;
 
-/// Symbolic links on one path; the kernel follows as many.
+/// Maximum number of symlinks in one path, the same as the kernel's limit.
 const LINKS_MAX: usize = 40;
 const STICKY: u32 = 0o1000;
 
-/// True when root alone can change what `path` leads to: every directory on the way, links
-/// followed, is root's and writable by no other account. With `below` the directory `path` itself
-/// is checked, too.
+/// Returns true if only root can change what `path` resolves to: every directory in the path,
+/// following symlinks, is owned by root and not writable by any other user. With `below`, the
+/// directory `path` itself is checked too.
 pub fn is_roots(path: &Path, below: bool) -> bool {
     let Ok(path) = std::path::absolute(path) else { return false };
     let mut left = names(&path);
@@ -26,7 +27,8 @@ pub fn is_roots(path: &Path, below: bool) -> bool {
     while let Some(name) = left.pop() {
         if name == ".." {
             at.pop();
-            // It was root's on the way down, and may be one like /tmp all the same.
+            // The parent is owned by root, as checked on the way down, but it may still be a shared
+            // directory like /tmp.
             let above = fs::symlink_metadata(&at).ok();
             let Some(sticky) = above.and_then(|meta| self::shared(&meta)) else { return false };
             shared = sticky;
@@ -34,7 +36,7 @@ pub fn is_roots(path: &Path, below: bool) -> bool {
         }
         let next = at.join(&name);
         let meta = match fs::symlink_metadata(&next) {
-            // In a directory like /tmp any account may create it first.
+            // In a directory like /tmp, any user could create the entry first.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return !shared,
             Err(_) => return false,
             Ok(meta) => meta,
@@ -63,7 +65,7 @@ pub fn is_roots(path: &Path, below: bool) -> bool {
     !shared
 }
 
-/// The components of a path, the last one first.
+/// Returns the components of a path in reverse order.
 fn names(path: &Path) -> Vec<OsString> {
     let name = |part: Component<'_>| match part {
         Component::Normal(name) => Some(name.to_owned()),
@@ -73,8 +75,8 @@ fn names(path: &Path) -> Vec<OsString> {
     path.components().rev().filter_map(name).collect()
 }
 
-/// `None` for a directory that others than root can change; true for one like /tmp, where others
-/// may add names but not change root's.
+/// Returns `None` for a directory that users other than root can modify. Returns `Some(true)` for a
+/// directory like /tmp, where other users can add entries but cannot change root's.
 fn shared(meta: &fs::Metadata) -> Option<bool> {
     let (mode, ours) = (meta.mode(), meta.uid() == 0 && meta.is_dir());
     let group = mode & 0o020 != 0 && meta.gid() != 0;
@@ -82,10 +84,10 @@ fn shared(meta: &fs::Metadata) -> Option<bool> {
     (ours && (!open || mode & STICKY != 0)).then_some(open)
 }
 
-/// Guard value: while it exists, this thread accesses files with the rights of an account. Await
-/// nothing and start no program meanwhile.
+/// While this guard exists, the current thread accesses files as another OS user. Do not await or
+/// spawn a process while holding it.
 pub struct Acting {
-    /// Identity to restore on drop; `None` within another [`Acting`].
+    /// Identity to restore on drop, or `None` if this guard is nested in another.
     before: Option<Before>,
 }
 
@@ -97,8 +99,11 @@ struct Before {
 }
 
 impl Acting {
+    /// Switches the thread's file system identity to `account`.
+    ///
     /// # Errors
-    /// The daemon is root without the right to change its identity: the access is not made.
+    /// Returns an error if the daemon runs as root but lacks the privilege to change its identity.
+    /// The access must then not be made.
     pub fn begin(account: &Account) -> io::Result<Acting> {
         if file_uid() != 0 {
             return Ok(Acting { before: None });
@@ -133,19 +138,21 @@ impl Drop for Acting {
         }
         set_groups(&before.groups).expect("root takes its groups back");
         assert_eq!(file_uid(), 0, "root takes its rights back");
-        // A change of identity clears both, and the demo's daemons end by the one.
+        // Changing the identity clears both settings, and the demo's daemons rely on the parent
+        // death signal to exit.
         let _ = rustix::process::set_parent_process_death_signal(before.death_signal);
         before.dumpable.map(rustix::process::set_dumpable_behavior);
     }
 }
 
-/// User id with whose rights this thread accesses files now.
+/// Returns the file system user ID of this thread.
 fn file_uid() -> u32 {
-    // SAFETY: an impossible identity changes nothing; the answer is the present one.
+    // SAFETY: an invalid ID changes nothing, and the call returns the current ID.
     unsafe { libc::setfsuid(u32::MAX) as u32 }
 }
 
-/// Sets the groups of this thread only: the C library would change them for all threads.
+/// Sets the supplementary groups of this thread only. The C library would change them for all
+/// threads.
 fn set_groups(groups: &[libc::gid_t]) -> io::Result<()> {
     // SAFETY: a system call with a pointer to a live slice of that length.
     match unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) } {
@@ -164,8 +171,8 @@ mod tests {
         rustix::process::geteuid().is_root()
     }
 
+    /// Root privileges are not used if another user can modify the path.
     /// Spec: SEC-1.
-    /// Where another account can change the way, root's rights are not used.
     #[test]
     fn only_a_way_of_roots_alone_is_roots() {
         if !is_root() {
@@ -199,8 +206,8 @@ mod tests {
         assert!(!is_roots(&at("own/made"), false));
     }
 
+    /// The kernel follows symlinks and groups may have write access, so both must be checked.
     /// Spec: SEC-1.
-    /// The kernel follows links and groups may write, so both count here.
     #[test]
     fn links_and_groups_on_the_way_count() {
         if !is_root() {
@@ -229,15 +236,16 @@ mod tests {
         }
     }
 
-    /// The user, the groups and those that count for files, of this thread.
+    /// Returns this thread's user and group IDs, including the file system IDs.
     fn rights() -> Vec<String> {
         let status = fs::read_to_string("/proc/thread-self/status").expect("it can be read");
         let is_right = |line: &&str| ["Uid", "Gid", "Groups"].iter().any(|it| line.starts_with(it));
         status.lines().filter(is_right).map(str::to_owned).collect()
     }
 
+    /// The kernel denies any access that the user does not have. Afterwards the thread is root
+    /// again.
     /// Spec: SEC-1.
-    /// The kernel refuses what the account itself may not do; afterwards we are root.
     #[test]
     fn an_account_reaches_no_further_than_itself() {
         let Ok(account) = Account::by_name("nobody") else { return };
@@ -247,7 +255,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (secret, before) = (dir.path().join("secret"), rights());
         fs::write(&secret, "canary").expect("write");
-        // Nor has it root's groups.
+        // The user does not have root's groups either.
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("chmod");
         fs::set_permissions(&secret, fs::Permissions::from_mode(0o660)).expect("chmod");
         {
@@ -259,14 +267,15 @@ mod tests {
         assert_eq!(rights(), before, "with no group of that account");
     }
 
-    /// The kernel forgets that signal with each change of identity, and the demo's daemons would outlive it.
+    /// The kernel clears this signal on every identity change, and the demo's daemons would then
+    /// outlive the demo.
     #[test]
     fn a_thread_ends_with_its_parent_after_each_access() {
         let Ok(account) = Account::by_name("nobody") else { return };
         if !is_root() {
             return;
         }
-        // One that ends no test.
+        // Use a signal that does not terminate the test.
         let signal = Some(Signal::WINCH);
         rustix::process::set_parent_process_death_signal(signal).expect("it is known");
         drop(Acting::begin(&account).expect("we are root"));

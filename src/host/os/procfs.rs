@@ -1,8 +1,8 @@
-//! Other processes, read through /proc: found by their mark, told apart, ended.
+//! Finds, identifies and kills other processes through /proc.
 //!
-//! A process is absent only when the kernel says so. Every other failure to read is an error and
-//! never counts as an answer. All of this blocks for about a millisecond; from a reactor go through
-//! [`blocking`].
+//! A process is treated as absent only if the kernel reports that it does not exist. Any other read
+//! failure is an error. These functions block for about a millisecond, so call them through
+//! [`blocking`] from a reactor.
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -16,27 +16,27 @@ use tokio::sync::Mutex;
 use crate::os::rng::random_id;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Environment variable that names the state directory whose daemon started a process.
+/// Environment variable that contains the state directory of the daemon that started a process.
 pub const MARK: &str = "SURUS_OPERATION";
-/// Environment variable that names the life of the daemon that started a process: pid and start
-/// time.
+/// Environment variable that identifies the run of the daemon that started a process, by PID and
+/// start time.
 pub const LIFE: &str = "SURUS_LIFE";
 
-/// Time for a process to begin its program. Where a disk hangs it may never do so.
+/// Maximum time to wait for a process to complete exec, which may never happen if a disk is hung.
 const BEGINS_MAX: Duration = Duration::from_secs(2);
-/// Room for a whole file of most processes, in bytes.
+/// Buffer size in bytes, large enough for a complete /proc file of most processes.
 const PIECE: usize = 8 << 10;
 
-/// Runs `work` off the reactor.
+/// Runs `work` on a blocking thread.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
     tokio::task::spawn_blocking(work).await.context("a helper thread died")
 }
 
-/// As [`blocking`], but begins only after all earlier work of this `turn` has ended. For work that callers
-/// give up after a while and repeat: on a disk that hangs each attempt would keep a thread, and once all are
-/// kept, nothing else gets one.
+/// Like [`blocking`], but starts only after all earlier work under `lock` has finished. Use it for
+/// work that callers time out and retry. On a hung disk, each attempt would otherwise occupy a
+/// thread until the pool is exhausted.
 pub async fn blocking_in_turn<T: Send + 'static>(
     turn: &'static Mutex<()>,
     work: impl FnOnce() -> T + Send + 'static,
@@ -46,10 +46,11 @@ pub async fn blocking_in_turn<T: Send + 'static>(
     Ok(done)
 }
 
-/// Processes that carry this word in their environment, whatever group they are in.
+/// Returns the processes that have the entry `wanted` in their environment, regardless of their
+/// process group.
 ///
 /// # Errors
-/// A process could not be read: it may be one of them.
+/// Returns an error if a process could not be inspected, because it might be a match.
 pub fn carriers(word: &str) -> Result<Vec<i32>, Problem> {
     keep(pids()?, |pid| Ok(has(&environment(pid)?, word)))
 }
@@ -71,8 +72,8 @@ fn has(environment: &[u8], word: &str) -> bool {
     environment.split(|byte| *byte == 0).any(|entry| entry == word.as_bytes())
 }
 
-/// The environment of a process. One that begins its program has none for a moment, and is waited for: it would be
-/// taken for one that this daemon has not started.
+/// Returns the environment of a process. During exec the environment is briefly empty, so this
+/// waits for it. Otherwise the process would be mistaken for one that this daemon did not start.
 fn environment(pid: i32) -> Result<Vec<u8>, Problem> {
     let begun = Instant::now();
     loop {
@@ -85,34 +86,38 @@ fn environment(pid: i32) -> Result<Vec<u8>, Problem> {
     }
 }
 
-/// True for a process that has an environment, or is about to get one. Zombies and the kernel's own have no memory.
+/// Returns true if the process has an environment or is about to get one. Zombies and kernel
+/// threads have no address space.
 ///
-/// While the kernel lays out the environment of a new program, that ends where it begins, as an empty one does; the
-/// address of the code is 0 until after that. All fields are of one read: the next may be of another program.
+/// While the kernel sets up the environment during exec, its start and end addresses are equal, as
+/// for an empty environment. The code address remains 0 until that is done. All fields come from a
+/// single read, because a second read might describe a different program.
 fn has_environment(pid: i32) -> Result<bool, Problem> {
     let Some(stat) = read(pid, "stat")? else { return Ok(false) };
     let [memory, code, begin, end] = [23, 26, 50, 51].map(|at| field_of::<u64>(pid, &stat, at));
     Ok(memory? > 0 && (code? == 0 || begin? != end?))
 }
 
-/// A file of `/proc/PID`. `None`: the process has ended, or it has other or more rights than this
-/// one, which then did not start it either.
+/// Reads a file in `/proc/PID`. Returns `None` if the process has exited, or if it has different or
+/// greater privileges than this daemon, which therefore did not start it.
 ///
 /// # Errors
-/// Any other failure: it says nothing about the process.
+/// Returns an error on any other failure, which implies nothing about the process.
 pub(crate) fn read(pid: i32, file: &str) -> Result<Option<Vec<u8>>, Problem> {
     looked(pid, file, in_one_piece(&format!("/proc/{pid}/{file}")))
 }
 
-/// Of a process that begins another program meanwhile, a file that is read piece by piece would be cut short.
+/// Reads a file with a large buffer, because a file read in small chunks would be truncated if the
+/// process calls exec in between.
 fn in_one_piece(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(PIECE);
-    // As a file it would be asked for its size first, which is 0: two more calls for each process of the host.
+    // Reading the `File` directly would first query its size, which is always 0. That costs two
+    // more system calls per process on the host.
     fs::File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Judges the outcome of reading `/proc/PID/file`, as [`read`] does.
+/// Interprets the result of reading `/proc/PID/file`, as described for [`read`].
 pub(crate) fn looked<T>(pid: i32, file: &str, found: io::Result<T>) -> Result<Option<T>, Problem> {
     match found {
         Ok(found) => Ok(Some(found)),
@@ -130,13 +135,14 @@ pub(crate) fn looked<T>(pid: i32, file: &str, found: io::Result<T>) -> Result<Op
     }
 }
 
-/// True when the error means that the process has ended; no other error does.
+/// Returns true only for the errors that mean that the process has exited.
 pub(crate) fn is_gone(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 
-/// True for a process that has ended and was not waited for: containers without an init keep them.
-/// It has no thread left, holds nothing, and shows nothing but this.
+/// Returns true for a process that has exited but was not reaped, as happens in containers without
+/// an init process. A zombie has no threads left, holds no resources, and exposes nothing but its
+/// state.
 fn is_zombie(pid: i32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(')').map(|(_, after)| after.split_whitespace());
@@ -145,8 +151,8 @@ fn is_zombie(pid: i32) -> bool {
     state == Some(&"Z") && threads.is_some_and(|threads| ["0", "1"].contains(threads))
 }
 
-/// True for a process that this daemon cannot have started: of another account (unless this one is
-/// root), or with more capabilities.
+/// Returns true if this daemon cannot have started the process, because it has more capabilities
+/// or, unless the daemon runs as root, belongs to another OS user.
 fn is_foreign(pid: i32) -> bool {
     let own = rustix::process::geteuid();
     let owner = fs::metadata(format!("/proc/{pid}")).map(|meta| meta.uid());
@@ -161,31 +167,32 @@ fn capabilities(process: &str) -> Option<u64> {
     mask(process, "CapPrm:")
 }
 
-/// True once the process handles SIGHUP, and where that cannot be seen. Before that it would end by it.
+/// Returns true if the process has installed a SIGHUP handler, or if this cannot be determined.
+/// Without a handler, SIGHUP would terminate it.
 pub(crate) fn handles_hangup(pid: i32) -> bool {
     mask(&pid.to_string(), "SigCgt:").is_none_or(|caught| caught & 1 != 0)
 }
 
-/// A line of /proc/PID/status that is a number with a bit for each right or signal.
+/// Returns a capability or signal bit mask from /proc/PID/status.
 fn mask(process: &str, name: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     u64::from_str_radix(line.trim(), 16).ok()
 }
 
-/// Pids of all processes.
+/// Returns the PIDs of all processes.
 pub(crate) fn pids() -> Result<Vec<i32>, Problem> {
     let failed = |error: io::Error| format!("could not look at /proc: {error}");
     let mut pids = Vec::new();
     for entry in fs::read_dir("/proc").map_err(failed)? {
-        // Only names that are numbers are processes.
+        // Only numeric names are processes.
         let name = entry.map_err(failed)?.file_name();
         pids.extend(name.to_str().and_then(|name| name.parse::<i32>().ok()));
     }
     Ok(pids)
 }
 
-/// A name for this life of the daemon, never shared with another one.
+/// Returns a unique ID for this run of the daemon.
 pub fn this_life() -> String {
     static LIFE: OnceLock<String> = OnceLock::new();
     let draw = || {
@@ -195,28 +202,30 @@ pub fn this_life() -> String {
     LIFE.get_or_init(draw).clone()
 }
 
-/// Text that tells this process from all others with the same pid; `None` when it ended.
+/// Returns a string that distinguishes the process from any other with the same PID, or `None` if
+/// it has exited.
 ///
 /// # Errors
-/// It could not be read.
+/// Returns an error if the process cannot be inspected.
 pub fn identity(pid: i32) -> Result<Option<String>, Problem> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")
         .context("could not read the kernel's boot_id")?;
     Ok(start_ticks(pid)?.map(|ticks| format!("{pid} {ticks} {}", boot.trim())))
 }
 
-/// Field 22 of /proc/PID/stat: clock ticks since boot. `None` when it ended.
+/// Returns the start time of a process in clock ticks since boot (field 22 of /proc/PID/stat), or
+/// `None` if it has exited.
 ///
 /// # Errors
-/// It could not be read.
+/// Returns an error if the process cannot be inspected.
 pub fn start_ticks(pid: i32) -> Result<Option<u64>, Problem> {
     stat_field(pid, 22)
 }
 
-/// True while a `pg_ctl stop` runs on this host, whichever server it stops.
+/// Returns true if `pg_ctl stop` is running on this host, for any server.
 ///
 /// # Errors
-/// It cannot be determined.
+/// Returns an error if this cannot be determined.
 pub fn is_pg_ctl_stopping() -> Result<bool, Problem> {
     let stops = |pid: i32| {
         let line = read(pid, "cmdline")?.unwrap_or_default();
@@ -228,15 +237,16 @@ pub fn is_pg_ctl_stopping() -> Result<bool, Problem> {
     keep(pids()?, stops).map(|found| !found.is_empty())
 }
 
-/// Parent of a process, or the process that adopted it; `None` when it ended.
+/// Returns the parent of a process, which may have adopted it, or `None` if the process has exited.
 ///
 /// # Errors
-/// It could not be read.
+/// Returns an error if the process cannot be inspected.
 pub(crate) fn parent(pid: i32) -> Result<Option<i32>, Problem> {
     stat_field(pid, 4)
 }
 
-/// A number of /proc/PID/stat, counted from 1 as its manual page does; from 4 on.
+/// Returns a numeric field of /proc/PID/stat. Fields are numbered from 1 as in the manual page, and
+/// `number` must be at least 4.
 fn stat_field<T: std::str::FromStr>(pid: i32, number: usize) -> Result<Option<T>, Problem> {
     read(pid, "stat")?.map(|stat| field_of(pid, &stat, number)).transpose()
 }
@@ -248,10 +258,11 @@ fn field_of<T: std::str::FromStr>(pid: i32, stat: &[u8], number: usize) -> Resul
     field.ok_or_else(|| problem!("/proc/{pid}/stat has no field {number}"))
 }
 
-/// Programs that carry `mark` but were started by an earlier life of the daemon.
+/// Returns the processes that are tagged with `mark` but were started by an earlier run of the
+/// daemon.
 ///
 /// # Errors
-/// As [`carriers`].
+/// See [`carriers`].
 pub fn leftovers(mark: &str, life: &str) -> Result<Vec<i32>, Problem> {
     let (mark, life) = (format!("{MARK}={mark}"), format!("{LIFE}={life}"));
     let own = std::process::id() as i32;
@@ -262,9 +273,9 @@ pub fn leftovers(mark: &str, life: &str) -> Result<Vec<i32>, Problem> {
     })
 }
 
-/// Kills the processes that `find` returns, with `groups` also their process groups, except the
-/// group of this process; repeats until `find` returns none, for at most `wait`. A failing `find`
-/// is asked again. Returns the largest number found at once.
+/// Kills the processes that `find` returns, until it returns none or `wait` has elapsed. With
+/// `groups`, also kills their process groups, except the group of this process. A failing `find` is
+/// retried. Returns the largest number of processes found in one pass.
 pub fn kill_all(
     find: impl Fn() -> Result<Vec<i32>, Problem>,
     groups: bool,
@@ -291,7 +302,7 @@ pub fn kill_all(
     }
 }
 
-/// Sends SIGKILL to a process, with `groups` also to its group.
+/// Sends SIGKILL to a process and, with `groups`, to its process group.
 pub(crate) fn kill_one(pid: i32, groups: bool) {
     let Some(target) = Pid::from_raw(pid) else { return };
     let group_of = |pid| stat_field::<i32>(pid, 5).ok().flatten();
@@ -303,26 +314,27 @@ pub(crate) fn kill_one(pid: i32, groups: bool) {
     let _ = rustix::process::kill_process(target, Signal::KILL);
 }
 
-/// The group of a process, unless it is this process's `own` or may be, as that cannot be read. A group from outside of
-/// this PID namespace (`docker exec`, `nsenter`) has the number 0 here, by which a signal would reach our own.
+/// Returns `group` unless it is this process's group `own`, or might be because `own` is unknown. A
+/// group from outside this PID namespace (`docker exec`, `nsenter`) has the ID 0 here, and
+/// signaling group 0 would reach the caller's group.
 fn other_group(group: Option<i32>, own: Option<i32>) -> Option<Pid> {
     let is_own = own.is_none() || group == own;
     Pid::from_raw(group?).filter(|_| !is_own)
 }
 
-/// Kills a process with all that descend from it, whatever groups they are in.
+/// Kills a process and all of its descendants, regardless of their process groups.
 ///
 /// # Errors
-/// A process could not be read; none was killed.
+/// Returns an error if a process could not be inspected. Nothing is killed in that case.
 pub(crate) fn kill_family(pid: i32) -> Result<(), Problem> {
     family(pid)?.into_iter().for_each(|pid| kill_one(pid, false));
     Ok(())
 }
 
-/// A process, and all that descend from it.
+/// Returns a process and all of its descendants.
 ///
 /// # Errors
-/// A process could not be read.
+/// Returns an error if a process could not be inspected.
 pub(crate) fn family(pid: i32) -> Result<Vec<i32>, Problem> {
     let mut parents = Vec::new();
     for pid in pids()? {
@@ -338,7 +350,7 @@ pub(crate) fn family(pid: i32) -> Result<Vec<i32>, Problem> {
     Ok(family)
 }
 
-/// `path` with `suffix` appended to its last name; a trailing slash is ignored.
+/// Returns `path` with `suffix` appended to its last component. A trailing slash is ignored.
 pub fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut text = path.as_os_str().to_string_lossy().trim_end_matches('/').to_owned();
     text.push_str(suffix);

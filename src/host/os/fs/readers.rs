@@ -1,4 +1,4 @@
-//! The accounts that may read a file once it is written anew.
+//! Determines who may read a file after it is rewritten.
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -6,23 +6,26 @@ use std::path::Path;
 
 use surus_pure::config::redact::redacted_text;
 
-/// Accounts that may read a written file.
+/// The OS users that may read a written file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readers {
-    /// Its owner (0600).
+    /// Only the owner (mode 0600).
     Owner,
-    /// Those who could read it before; the group, too, where the directory lets it in as
-    /// `initdb --allow-group-access` does.
+    /// The users that could read the file before. This also includes the group if the directory
+    /// permits group access, as with `initdb --allow-group-access`.
     AsBefore,
 }
 
-/// Samples name passwords in comments.
+/// Returns true if the text contains a secret. Comments are ignored, because sample files mention
+/// passwords in them.
 pub fn holds_secret(text: &str) -> bool {
     text.lines().any(|line| !line.trim_start().starts_with('#') && redacted_text(line) != line)
 }
 
-/// Who may read the file that lies there, or else (settings only) the postgresql.conf beside it, may read the new one:
-/// where the directory lets them in: in a distribution's everybody looks up the port.
+/// Returns the mode for a new file. It keeps the read permissions of the existing file, to the
+/// extent that the directory permits access. A new settings file inherits them from the
+/// postgresql.conf next to it, because on some distributions every user reads the port from that
+/// file.
 pub fn mode_of(path: &Path, dir: &Path, readers: Readers) -> io::Result<u32> {
     if readers == Readers::Owner {
         return Ok(0o600);

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Each would hold a daemon up for ever, or take all memory.
+/// Reading any of these would block the daemon forever or exhaust its memory.
 /// Spec: SEC-1.
 #[test]
 fn what_the_account_puts_in_the_place_of_a_file_is_not_read() {
@@ -34,7 +34,7 @@ fn the_group_reads_what_initdb_lets_it_read_and_no_secret() {
     }
 }
 
-/// For a moment any account could enter the directory of the log, and stay there.
+/// Otherwise any user could briefly enter the log directory and stay in it.
 #[test]
 fn a_directory_is_closed_from_its_first_moment_on() {
     let home = tempfile::tempdir().expect("a directory");
@@ -43,7 +43,7 @@ fn a_directory_is_closed_from_its_first_moment_on() {
     assert_eq!(fs::metadata(dir).expect("there").mode() & 0o777, 0o700);
 }
 
-/// All users may read a distribution's settings, and PostgreSQL alone its rules.
+/// On some distributions all users may read the settings, but only PostgreSQL may read the rules.
 #[test]
 fn the_mode_of_a_file_goes_by_the_old_one_and_the_directory() {
     let home = tempfile::tempdir().expect("a directory");
@@ -97,7 +97,8 @@ fn files_belong_to_the_account_that_may_change_their_folder() {
     assert_eq!(owners(&theirs), [account.uid; 3]);
 }
 
-/// PostgreSQL's account names its log, and the last lines of that are public.
+/// The PostgreSQL OS user chooses the path of the server log, and the last lines of that log are
+/// published.
 #[test]
 fn what_the_account_names_is_read_with_its_rights() {
     let Ok(account) = Account::by_name("nobody") else { return };
@@ -133,7 +134,8 @@ impl Drop for Mounted<'_> {
     }
 }
 
-/// The marks of a data directory that is a mount point lie beside it, perhaps on a root that is read-only.
+/// If the data directory is a mount point, its marker files are stored next to it, possibly on a
+/// read-only root file system.
 /// Promise P7.
 #[test]
 fn what_is_not_there_needs_no_removal_from_a_read_only_disk() {

@@ -1,4 +1,4 @@
-//! Real processes, seen and ended.
+//! Tests that inspect and kill real processes.
 use super::*;
 
 #[test]
@@ -8,7 +8,8 @@ fn a_life_is_named_by_pid_and_start() {
     assert!(!life.ends_with("-0"));
 }
 
-/// For lack of a descriptor its own group was another one, and the daemon ended with the leftovers that it ended.
+/// If the daemon cannot read its own group, for example for lack of file descriptors, it must not
+/// kill itself along with the orphaned processes.
 #[test]
 fn no_group_is_signalled_that_may_be_our_own() {
     assert_eq!(other_group(Some(7), Some(8)), Pid::from_raw(7));
@@ -17,7 +18,7 @@ fn no_group_is_signalled_that_may_be_our_own() {
     }
 }
 
-/// Found on a real machine: a zombie that no parent waited for kept a node from starting.
+/// Otherwise a zombie that is never reaped would keep the node from starting.
 #[test]
 fn a_zombie_has_ended() {
     let denied = || Err::<(), _>(io::ErrorKind::PermissionDenied.into());
@@ -32,14 +33,14 @@ fn a_zombie_has_ended() {
     child.wait().expect("it is waited for");
 }
 
-/// It has no environment for a moment. What a method had left running was not found then, and wrote into what the next
-/// one restored.
+/// The environment is briefly empty during exec. A process left by a method could then be missed,
+/// and write into the data that the next method restores.
 #[test]
 fn a_process_that_begins_its_program_is_known_by_its_mark() {
     let again = "exec /bin/sh -c \"$AGAIN\"";
     let mut begins = std::process::Command::new("/bin/sh");
     begins.args(["-c", again]).env_clear().env("AGAIN", again).env(MARK, "here");
-    // The kernel takes the longer for them.
+    // Many variables make the kernel take longer.
     begins.envs((0..500).map(|number| (format!("V{number}"), "")));
     let mut begins = begins.spawn().expect("it runs");
     let (pid, begun) = (begins.id().cast_signed(), Instant::now());
@@ -53,7 +54,8 @@ fn a_process_that_begins_its_program_is_known_by_its_mark() {
     assert!(stays);
 }
 
-/// A server that cannot be looked at for lack of a descriptor would be started a second time. Promise P1.
+/// Otherwise a server that cannot be inspected for lack of file descriptors would be started a
+/// second time. Promise P1.
 #[test]
 fn only_the_end_of_a_process_makes_it_absent() {
     let pid = std::process::id().cast_signed();
@@ -63,7 +65,7 @@ fn only_the_end_of_a_process_makes_it_absent() {
     assert!(failed.iter().all(Result::is_err), "{failed:?}");
 }
 
-/// On a disk that hangs every look would keep a thread, until there is none for anything else.
+/// On a hung disk, every attempt would otherwise occupy a thread until the pool is exhausted.
 #[tokio::test]
 async fn work_that_was_given_up_ends_before_the_next_begins() {
     static TURN: Mutex<()> = Mutex::const_new(());
@@ -100,7 +102,7 @@ fn a_process_is_killed_with_all_that_descend_from_it() {
     }
 }
 
-/// Who has more rights than this process cannot be read by it, and was not started by it.
+/// This process cannot inspect a process with more capabilities, and did not start it.
 #[test]
 fn the_kernel_says_which_rights_a_process_has() {
     let own = capabilities("self");
@@ -120,7 +122,7 @@ fn a_process_is_known_by_its_parent_and_its_start() {
     child.kill().and_then(|()| child.wait()).expect("it ends");
 }
 
-/// After a restart of the machine another one may have its pid, and have begun as long after the start.
+/// After a reboot, another process may have the same PID and the same start time since boot.
 #[test]
 fn a_process_of_an_earlier_boot_is_another_one() {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("it is there");
@@ -130,7 +132,8 @@ fn a_process_of_an_earlier_boot_is_another_one() {
     assert_eq!(identity(pid), Ok(Some(noted)), "an upgraded daemon knows its guard by these words");
 }
 
-/// A disk that hangs keeps a killed process: a wait for its end without a limit would hang, too.
+/// A killed process does not exit while it is stuck on a hung disk, so waiting without a timeout
+/// would hang too.
 #[test]
 fn what_survives_its_end_is_given_up_and_said() {
     let survives = || Ok(vec![i32::MAX]);
@@ -138,7 +141,7 @@ fn what_survives_its_end_is_given_up_and_said() {
     assert!(given_up.says("survive SIGKILL"), "{given_up}");
 }
 
-/// Root may have started any process of another account, if that has no more rights.
+/// Root could have started a process of any other user, unless that process has more capabilities.
 #[test]
 fn a_process_of_another_account_is_not_foreign_to_root() {
     use std::os::unix::process::CommandExt;
@@ -152,7 +155,7 @@ fn a_process_of_another_account_is_not_foreign_to_root() {
     assert!(!is_foreign);
 }
 
-/// "Cannot look" is never "is not there".
+/// A failed search never means that no process exists.
 #[test]
 fn a_search_that_fails_is_repeated_and_never_the_end() {
     let looks = std::cell::Cell::new(0);
@@ -166,10 +169,10 @@ fn a_search_that_fails_is_repeated_and_never_the_end() {
     assert!(blind.expect_err("it is unknown what runs").says("no descriptor"));
 }
 
-/// A daemon that a program of its earlier life has started is in the group of that program.
+/// A daemon that was started by a command of its previous run is in that command's process group.
 #[test]
 fn the_own_group_does_not_go_with_a_leftover() {
-    // Else the tests that run beside this one would.
+    // Use a separate group, so that a failure does not kill tests that run concurrently.
     let _ = rustix::process::setpgid(None, None);
     let mut left = std::process::Command::new("sleep").arg("60").spawn().expect("it runs");
     kill_one(left.id().cast_signed(), true);
@@ -178,7 +181,7 @@ fn the_own_group_does_not_go_with_a_leftover() {
 
 const ROLE: &str = "SURUS_TEST_STARTED_BY_LEFTOVER";
 
-/// Not a test by itself: a daemon that a program of its earlier life has started.
+/// Not a real test. Acts as a daemon that was started by a command of its previous run.
 #[test]
 fn daemon() {
     if let Ok(mark) = std::env::var(ROLE) {
@@ -186,7 +189,7 @@ fn daemon() {
     }
 }
 
-/// It would end itself, and so would the next one.
+/// Otherwise the daemon would kill itself, and so would its successor.
 #[test]
 fn a_daemon_is_no_leftover_of_its_earlier_life() {
     let dir = tempfile::tempdir().expect("a directory");
