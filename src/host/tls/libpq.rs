@@ -1,11 +1,14 @@
-//! TLS to PostgreSQL by libpq's keywords: `sslmode`, `sslrootcert`, `sslcrl`, `sslcrldir`, `sslcert`, `sslkey`.
+//! TLS for PostgreSQL connections, configured by libpq's options `sslmode`, `sslrootcert`,
+//! `sslcrl`, `sslcrldir`, `sslcert` and `sslkey`.
 //!
-//! The meaning is libpq's (manual, "SSL Support"): `prefer` encrypts and trusts any server, as does
-//! `require` without a root certificate; `verify-ca` wants a certificate that a root has signed,
-//! `verify-full` the server's name in it as well. A certificate that is itself among the roots is
-//! trusted, also when it is not marked as an authority; a name that stands only in the subject
-//! counts, as there. So do lists of revoked certificates, beside root certificates in a file: then each
-//! authority on the way needs one that has not ended.
+//! The semantics are those of libpq (PostgreSQL manual, "SSL Support"):
+//! - `prefer` encrypts but trusts any server, as does `require` without a root certificate.
+//! - `verify-ca` requires a certificate signed by a root, and `verify-full` also requires the
+//!   server's name in it.
+//! - A certificate that is itself among the roots is trusted, even if it is not marked as a CA.
+//! - A name that appears only in the certificate's subject is accepted.
+//! - Certificate revocation lists (CRLs) apply if the root certificates come from a file. Every CA
+//!   in the chain then needs a CRL that has not expired.
 mod certificate;
 mod crl;
 
@@ -41,8 +44,10 @@ pub enum SslMode {
 }
 
 impl SslMode {
+    /// Parses a value of `sslmode`.
+    ///
     /// # Errors
-    /// A word that libpq does not know.
+    /// Returns an error for a value that libpq does not accept.
     pub fn parse(word: &str) -> Result<SslMode, Problem> {
         Ok(match word {
             "disable" => SslMode::Disable,
@@ -60,18 +65,18 @@ impl SslMode {
     }
 }
 
-/// The last value of `name` among libpq's keywords; an empty one counts as absent.
+/// Returns the last value of the libpq option `name`. An empty value is treated as absent.
 pub fn keyword<'a>(options: &'a [(String, String)], name: &str) -> Option<&'a str> {
     connection_security::value(options, name)
 }
 
-/// A client's side of TLS by these keywords. The files are read anew for each connection, so that
-/// replaced ones count at once. Blocks for as long as that takes. `public`: another name or address of
-/// the same server, which its certificate may have alone.
+/// Returns the client TLS configuration for these options. The files are read again for each
+/// connection, so that replaced files take effect immediately. This call blocks. `public` is
+/// another name or address of the same server, which may be the only one in its certificate.
 ///
 /// # Errors
-/// A file that is missing, unreadable or not what its keyword promises; with the keyword and the
-/// file.
+/// Returns an error that names the option and the file if a file is missing, unreadable or of the
+/// wrong kind.
 pub fn client(
     options: &[(String, String)],
     mode: SslMode,
@@ -83,11 +88,12 @@ pub fn client(
     client_with(verifier, options, provider)
 }
 
-/// As [`client`]. A server that shows the first certificate of `own` is trusted under any name, as it has its key; where
-/// `sslrootcert` is `system`, all of them count beside the system's.
+/// Like [`client`], but a server that presents the first certificate of `own` is trusted under any
+/// name, because it has the matching key. If `sslrootcert` is `system`, all certificates of `own`
+/// are added to the system's roots.
 ///
 /// # Errors
-/// As [`client`].
+/// See [`client`].
 pub fn client_trusting(
     own: Vec<CertificateDer<'static>>,
     options: &[(String, String)],
@@ -98,10 +104,11 @@ pub fn client_trusting(
     client_with(verifier, options, provider)
 }
 
-/// TLS to the server that has the certificate with this fingerprint. Names and dates in it do not count.
+/// Returns a client TLS configuration that accepts only the certificate with the fingerprint `pin`.
+/// The names and the validity period in the certificate are ignored.
 ///
 /// # Errors
-/// TLS cannot be used at all.
+/// Returns an error if TLS cannot be initialized.
 pub fn client_pinned(pin: String) -> Result<ClientConfig, Problem> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier::new(Vec::new(), &[], SslMode::Prefer, &provider)?;
@@ -129,10 +136,10 @@ fn client_with(
         .context(format_args!("sslcert {path} and sslkey {at} do not belong together"))
 }
 
-/// The certificates in a file; `keyword` names it in errors.
+/// Reads the certificates in a file. `keyword` is the option name used in error messages.
 ///
 /// # Errors
-/// It is missing, unreadable or holds none.
+/// Returns an error if the file is missing, unreadable or contains no certificate.
 pub fn certificates(keyword: &str, path: &str) -> Result<Vec<CertificateDer<'static>>, Problem> {
     let read: Result<Vec<_>, _> =
         CertificateDer::pem_file_iter(Path::new(path)).and_then(|found| found.collect());
@@ -145,14 +152,14 @@ pub fn certificates(keyword: &str, path: &str) -> Result<Vec<CertificateDer<'sta
 
 #[derive(Debug)]
 struct Verifier {
-    /// Fingerprint of the only certificate that is accepted; `None`: it may be any.
+    /// Fingerprint of the only accepted certificate, or `None` if no certificate is pinned.
     pin: Option<String>,
-    /// A certificate that is trusted under any name; `None`: there is none.
+    /// A certificate that is trusted under any name.
     own: Option<CertificateDer<'static>>,
-    /// Trusted root certificates; `None`: any certificate is accepted.
+    /// Trusted root certificates, or `None` to accept any certificate.
     roots: Option<Roots>,
     checks_name: bool,
-    /// A name that is as good as the one that was connected to; `None`: there is none.
+    /// An alternative server name that is accepted in place of the name that was connected to.
     public: Option<ServerName<'static>>,
     provider: Arc<CryptoProvider>,
 }
@@ -237,8 +244,8 @@ impl Roots {
         Ok(Roots { certificates, chains })
     }
 
-    /// Accepts a certificate that is one of the roots, or that a root has signed, also by
-    /// intermediates.
+    /// Accepts a certificate that is one of the roots, or that is signed by a root directly or
+    /// through intermediates.
     fn vouch(
         &self,
         certificate: &CertificateDer<'_>,
@@ -304,7 +311,8 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // By the key alone: certificates of version 1 are still made by openssl's older tools.
+        // Verify with the raw public key, because older openssl tools still generate version 1
+        // certificates.
         let parsed = parsed(certificate)?;
         let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
         let algorithms = &self.provider.signature_verification_algorithms;

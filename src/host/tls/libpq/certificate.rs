@@ -1,4 +1,4 @@
-//! The time and the names for which a certificate is valid, and its fingerprint.
+//! Reads the validity period, the names and the fingerprint of a certificate.
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error};
 use sha2::{Digest, Sha256};
@@ -13,7 +13,7 @@ pub(super) fn parsed<'a>(
     X509Certificate::from_der(certificate.as_ref()).map(|(_, it)| it).map_err(bad)
 }
 
-/// Is the certificate valid at this instant?
+/// Checks that the certificate is valid at the time `now`.
 pub(crate) fn in_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let validity = parsed(certificate)?.validity().clone();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -26,18 +26,20 @@ pub(crate) fn in_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result
     Ok(())
 }
 
-/// The last second, counted from 1970, at which the certificate is valid; `None`: it cannot be read.
+/// Returns the last second at which the certificate is valid, as a Unix timestamp, or `None` if it
+/// cannot be parsed.
 pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
     parsed(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 
-/// SHA-256 of the certificate in hexadecimal; `openssl x509 -fingerprint -sha256` puts colons between the digits.
+/// Returns the SHA-256 fingerprint in hexadecimal, without the colons that `openssl x509
+/// -fingerprint -sha256` prints.
 pub(crate) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Checks the server's name as libpq does: by the alternative names; where there are none, by the
-/// subject's common name.
+/// Checks the server name as libpq does: against the subject alternative names or, if there are
+/// none, against the common name.
 pub(super) fn has_name(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,
@@ -52,7 +54,7 @@ pub(super) fn has_name(
     first
 }
 
-/// This host's names for itself: who connects to one has reached all.
+/// Loopback names, which are treated as equivalent.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 fn has_one_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {

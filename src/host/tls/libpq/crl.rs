@@ -1,4 +1,5 @@
-//! Lists of revoked certificates: a file (`sslcrl`), and a directory that `openssl rehash` has seen (`sslcrldir`).
+//! Loads certificate revocation lists (CRLs) from a file (`sslcrl`) and from a directory prepared
+//! with `openssl rehash` (`sslcrldir`).
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -9,10 +10,11 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 type List = CertificateRevocationListDer<'static>;
 
-/// All lists of the file and of the directory. What is not there counts for nothing, as with libpq.
+/// Returns all CRLs in the file and the directory. As in libpq, a missing file or directory is
+/// ignored.
 ///
 /// # Errors
-/// A file that cannot be read, or holds no list.
+/// Returns an error if a file is unreadable or contains no CRL.
 pub(super) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<List>, Problem> {
     let mut found = match file {
         Some(file) => lists_in("sslcrl", Path::new(file))?,
@@ -35,7 +37,8 @@ fn lists_in(keyword: &str, path: &Path) -> Result<Vec<List>, Problem> {
     }
 }
 
-/// The files in a directory that OpenSSL would read: eight digits, `.r` and a number.
+/// Returns the files in a directory that OpenSSL would read, whose names consist of eight digits,
+/// `.r` and a number.
 fn hashed(dir: &str) -> Result<Vec<PathBuf>, Problem> {
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),

@@ -37,7 +37,7 @@ fn a_root_certificate_counts_where_the_mode_checks_by_it() {
     assert!(!system.is_err_and(|why| why.says("sslrootcert: system")), "it names no file");
 }
 
-/// An authority with a certificate for the server, and its lists from before and after that was revoked.
+/// Creates a CA, a server certificate, and CRLs from before and after that certificate was revoked.
 fn authority(place: &Path) {
     let conf = "[ca]\ndefault_ca = own\n[own]\ndatabase = known\ncrlnumber = number\ndefault_md = sha256\n\
                 default_crl_days = 3\n";
@@ -61,7 +61,7 @@ fn authority(place: &Path) {
     }
 }
 
-/// libpq's programs refuse such a server, and Surus gave it the superuser's password.
+/// libpq clients reject such a server, and Surus must not send it the superuser's password.
 #[test]
 fn a_server_whose_certificate_was_revoked_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -91,7 +91,8 @@ fn a_server_whose_certificate_was_revoked_is_refused() {
     assert!(is_trusted("sslcrldir", at("lists")).is_err(), "the second one is no list");
 }
 
-/// Where newer ones do not come, a certificate would stay good that was revoked since. As with libpq.
+/// If CRL updates stop arriving, a certificate that was revoked since would otherwise remain
+/// trusted. libpq behaves the same way.
 #[test]
 fn a_list_of_revoked_certificates_counts_until_it_ends() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -112,7 +113,8 @@ fn a_list_of_revoked_certificates_counts_until_it_ends() {
     assert_eq!([0, 5].map(is_trusted), [true, false]);
 }
 
-/// As with libpq: else a server with a certificate for one name is accepted under another.
+/// Otherwise a server with a certificate for one name would be accepted under another. libpq
+/// behaves the same way.
 #[test]
 fn a_common_name_counts_where_there_are_no_others() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -130,7 +132,7 @@ fn a_common_name_counts_where_there_are_no_others() {
     assert!(is_pg("") && !is_pg(" -addext subjectAltName=DNS:other"));
 }
 
-/// A server may show a certificate that is a root itself, as with libpq.
+/// As in libpq, a server may present a certificate that is itself a root.
 #[test]
 fn a_root_is_trusted_until_it_ends() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -155,7 +157,7 @@ fn a_root_is_trusted_until_it_ends() {
     assert!(verifier.checks_name, "the authorities of the system sign for any server");
 }
 
-/// A certificate is public: a server that shows it without its key is another one.
+/// A certificate is public, so a server that presents it without the private key is an impostor.
 #[tokio::test]
 async fn a_certificate_counts_with_its_key_alone() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -185,7 +187,7 @@ async fn a_certificate_counts_with_its_key_alone() {
     }
 }
 
-/// With `cert` in pg_hba.conf it is the only way in.
+/// With the `cert` method in pg_hba.conf, this is the only way to authenticate.
 #[tokio::test]
 async fn a_server_that_asks_for_a_certificate_is_shown_ours() {
     let dir = tempfile::tempdir().expect("a directory");
