@@ -1,8 +1,9 @@
-//! One node of the cluster: the values that its flows share, and the tasks that run beside them.
+//! A node of the cluster: the state that its flows share, and the tasks that run concurrently with
+//! them.
 //!
-//! Everything here lives on the flows' thread; the consensus has a thread of its own and only gets
-//! messages. The flows run in `flow_actor`; their work stands in `host/operations`, one file for
-//! each family of operations.
+//! Everything in this module runs on the flows' thread. The consensus runs on a separate thread and
+//! is only reached through messages. The flows run in `flow_actor`, and their operations are
+//! implemented in `host/operations`, with one file for each family of operations.
 pub mod api;
 pub mod archive;
 pub mod config_files;

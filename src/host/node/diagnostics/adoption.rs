@@ -1,5 +1,5 @@
-//! Warnings at the adoption of a server: Patroni's store is not read, so settings that
-//! stood only there are named.
+//! Warns about settings that are lost when an existing server is adopted. Surus does not read
+//! Patroni's DCS, so settings that were stored only there are not carried over.
 use serde_json::{Map, Value};
 
 use crate::node::NodeContext;
@@ -11,18 +11,18 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 const NAMES: &str = "synchronous_standby_names";
-/// Limit for the differing keys that a warning names.
+/// Maximum number of differing keys listed in a warning.
 const NAMED_MAX: usize = 40;
 const ADOPTS: &str = "adopts a PostgreSQL that was here before: what stood only in its former \
      manager's store (ttl, synchronous_mode, slots, ignore_slots, standby_cluster, parameters, pg_hba, …) cannot \
      be seen; compare `patronictl show-config` with `surus ctl show-config`, and set what is \
      missing with `surus ctl edit-config`";
 
-/// Warns before a stopped server is adopted by its start, which writes its files anew. Data that is
-/// being created here, or that this node has numbered, is not adopted.
+/// Warns before a stopped server is adopted by starting it, which rewrites its configuration files.
+/// Data that is being bootstrapped here, or that has this node's copy ID, is not an adoption.
 ///
 /// # Errors
-/// The marks of this node cannot be read.
+/// Returns an error if this node's marker files cannot be read.
 pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let exists = context.view().cluster.system_identifier().is_some();
     if exists || server.bootstrap_marker()?.is_some() {
@@ -34,8 +34,7 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
     Ok(())
 }
 
-/// Warns of settings that the adoption of a server does not carry over. Never prevents the
-/// adoption.
+/// Warns about settings that adoption does not carry over. Never prevents the adoption.
 pub async fn warn(context: &NodeContext, server: &Server) {
     let config = context.config();
     let ours = config.bootstrap.as_ref().map(|b| b.dcs.clone()).unwrap_or_default();
@@ -52,7 +51,7 @@ async fn not_carried_over(server: &Server, ours: &Value) -> Vec<String> {
         .collect()
 }
 
-/// By the copy of its configuration that Patroni kept beside the data.
+/// Compares the configuration with the copy that Patroni cached in the data directory.
 async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
     let path = server.data_dir.join(CACHE);
     let (reader, at) = (server.clone(), path.clone());
@@ -68,8 +67,8 @@ async fn set_in_patroni(server: &Server, ours: &Value) -> Option<String> {
     (!names.is_empty()).then(|| format!("Patroni had set otherwise: {first}"))
 }
 
-/// When the server waits for standbys and `synchronous_mode` is off, an acknowledged commit guarantees less
-/// from now on.
+/// Returns a warning if the server uses synchronous standbys but `synchronous_mode` is off, because
+/// acknowledged commits then have weaker guarantees than before.
 async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
     let names = names_in_force(server).await.filter(|names| !names.is_empty())?;
     let is_off = Dynamic::from_value(Some(ours)).synchronous_mode == SynchronousMode::Off;
@@ -81,7 +80,8 @@ async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
     })
 }
 
-/// The server's synchronous_standby_names; of a stopped one those that its file has.
+/// Returns the server's synchronous_standby_names. For a stopped server, the value is read from its
+/// configuration file.
 async fn names_in_force(server: &Server) -> Option<String> {
     if let Ok(session) = server.session("Surus adoption").await {
         let query = format!("SELECT pg_catalog.current_setting('{NAMES}')");
@@ -91,8 +91,8 @@ async fn names_in_force(server: &Server) -> Option<String> {
     setting_in(&text?, NAMES)
 }
 
-/// Dotted names of the keys that are set in `theirs` and differ in `ours`; never values, which may
-/// be secret.
+/// Returns the dotted names of the keys that are set in `theirs` and differ in `ours`. Values are
+/// never returned, because they may be secret.
 fn differing(theirs: &Value, ours: &Value) -> Vec<String> {
     let mut names = Vec::new();
     if let Value::Object(theirs) = theirs {

@@ -1,4 +1,5 @@
-//! Warnings in the log of certificates that end soon, beside `doctor` and the metrics (SEC-29).
+//! Logs warnings about certificates that expire soon, in addition to `doctor` and the metrics
+//! (SEC-29).
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -7,14 +8,16 @@ use crate::os::clock;
 use surus_pure::patroni::metrics::certificates;
 
 const DAY_S: i64 = 24 * 3600;
-/// Days before its end at which a certificate is warned of; 0: it has ended.
+/// Days before expiry at which a warning is logged. 0 means that the certificate has expired.
 const WARNED_AT_DAYS: [i64; 4] = [30, 7, 1, 0];
 
-/// The days for which each certificate was warned of last, by the key or file that has it.
+/// The last threshold, in days, that each certificate was reported at, keyed by its configuration
+/// key or file.
 #[derive(Default, PartialEq)]
 pub struct Warned(BTreeMap<&'static str, i64>);
 
-/// Warns of each certificate that this node shows, once at each of [`WARNED_AT_DAYS`] and after a start.
+/// Warns about each certificate that this node presents, once at each of [`WARNED_AT_DAYS`] and
+/// once after a daemon start.
 pub fn warn_of_ends(context: &NodeContext) {
     let now_s = clock::epoch_s() as i64;
     for (file, end) in context.with_snapshot(certificates::shown) {
@@ -25,7 +28,9 @@ pub fn warn_of_ends(context: &NodeContext) {
     }
 }
 
-/// The same on a witness, which has no housekeeping. Of itself it shows REST no more than this.
+/// Like [`warn_of_ends`], for a witness, which runs no periodic maintenance. Also publishes the
+/// REST certificate's expiry, which is the only local state that a witness exposes through the REST
+/// API.
 pub fn watch_as_witness(context: &NodeContext) {
     let ends_at = context.rest.certificate_ends_at();
     context.local.send_if_modified(|local| {
@@ -39,7 +44,7 @@ pub fn watch_as_witness(context: &NodeContext) {
 }
 
 impl Warned {
-    /// The sentence that is due, `left_s` seconds before the end.
+    /// Returns the warning that is due `left_s` seconds before expiry, if any.
     fn due(&mut self, file: &'static str, left_s: i64) -> Option<String> {
         let reached = WARNED_AT_DAYS.into_iter().filter(|days| left_s <= days * DAY_S).min();
         let before = match reached {
@@ -58,7 +63,7 @@ impl Warned {
 mod tests {
     use super::*;
 
-    /// A line with each cycle would hide the others.
+    /// A warning in every HA loop iteration would drown out other log lines.
     /// Spec: SEC-29.
     #[test]
     fn the_end_of_a_certificate_is_told_four_times() {

@@ -1,4 +1,4 @@
-//! `before_stop`: the operator's script ahead of an ordered stop.
+//! Runs the operator's `before_stop` script before a requested stop.
 use std::time::Duration;
 
 use crate::node::NodeContext;
@@ -7,17 +7,17 @@ use surus_pure::flow::node::State;
 use surus_pure::operation::StopMode;
 use surus_pure::problem::Problem;
 
-/// Limit for `before_stop`; then it is ended, and PostgreSQL is stopped.
+/// Timeout for `before_stop`, after which the script is killed and PostgreSQL is stopped.
 const BEFORE_STOP_MAX: Duration = Duration::from_secs(10);
 
-/// Runs `before_stop`, while PostgreSQL serves. The end of the lease bounds it as well: the guard then
-/// ends PostgreSQL.
+/// Runs `before_stop` while PostgreSQL is still serving clients. The script is also bounded by the
+/// lease, because the guard stops PostgreSQL when the lease expires.
 pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
     // Until the cluster exists there are no clients to prepare for a stop.
     let exists = context.view().cluster.system_identifier().is_some();
     let Some(command) = context.settings().before_stop.filter(|_| exists) else { return };
     let Ok(Some(postmaster)) = server.hold_postmaster().await else { return };
-    // A new copy is ordered, too, and its old one needs no orderly shutdown.
+    // A reinitialization is also a requested stop, although the old data needs no clean shutdown.
     let is_ordered =
         mode == StopMode::Fast || context.seen.borrow().node_state == Some(State::Rebuilding);
     if !is_ordered {

@@ -1,5 +1,5 @@
-//! Calls of the operator's callbacks at starts, stops, reloads and changes of role, never during
-//! bootstrap. A change of role is called instead of the start that brought it about.
+//! Invokes the operator's callbacks on start, stop, reload and role change, but never during
+//! bootstrap. A start that changes the role invokes `on_role_change` instead of `on_start`.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ use surus_pure::config::Dynamic;
 use surus_pure::flow::node::State;
 use surus_pure::postgres::state::Role;
 
-/// Longest wait for callbacks at the end of the daemon.
+/// Maximum time to wait for callbacks when the daemon exits.
 const FINISH_MAX: Duration = Duration::from_secs(10);
 
 fn call(context: &NodeContext, action: Action, role: Role) {
-    // During bootstrap nothing is called; `created` makes the first call.
+    // No callbacks run during bootstrap; `created` invokes the first.
     if context.view().cluster.system_identifier().is_some() {
         run(context, action, role);
     }
 }
 
-/// Calls `on_start` for the leader of a cluster that was just created here, or `on_role_change` where
-/// data that were here before follow another cluster from now on.
+/// Calls `on_start` for the leader of a cluster that was just bootstrapped here, or
+/// `on_role_change` if existing data now follows another cluster.
 pub fn created(context: &NodeContext) {
     let (view, file) = (context.view(), context.config());
     let first = file.bootstrap.as_ref().map(|bootstrap| &bootstrap.dcs);
@@ -40,8 +40,8 @@ fn of_creation(role: Role, adopts: bool) -> Action {
     if adopts && role == Role::StandbyLeader { Action::OnRoleChange } else { Action::OnStart }
 }
 
-/// Role of the new cluster's leader by the cluster's first configuration. The one in force on the
-/// node may be older than the cluster.
+/// Returns the role of a new cluster's leader according to the cluster's initial configuration. The
+/// node's effective configuration may predate the cluster.
 fn role_at_creation(config: Option<&Value>) -> Role {
     match Dynamic::from_value(config).standby_cluster {
         Some(_) => Role::StandbyLeader,
@@ -73,7 +73,8 @@ fn run(context: &NodeContext, action: Action, role: Role) {
     }
 }
 
-/// Calls `on_start`, `on_restart` or `on_role_change`: PostgreSQL accepts connections in this role.
+/// Calls `on_start`, `on_restart` or `on_role_change` after PostgreSQL has started to accept
+/// connections in `role`.
 pub fn started(context: &NodeContext, role: Role) {
     let (before, restarting) = {
         let mut seen = context.seen.borrow_mut();
@@ -91,7 +92,7 @@ fn of_start(before: Option<Role>, role: Role, restarting: bool) -> Action {
     }
 }
 
-/// The present role of the server. The role of the last poll may be older than the lease.
+/// Returns the current role of the server. The role from the last poll may predate the lease.
 fn role_now(context: &NodeContext) -> Role {
     let standby = context.standby_role();
     let seen = context.seen.borrow();
@@ -99,9 +100,9 @@ fn role_now(context: &NodeContext) -> Role {
     if in_recovery == Some(true) { standby } else { seen.shown.role }
 }
 
-/// Calls `on_role_change` at the cycle in which a leader is found without its server and without
-/// its lease. Nothing was stopped, so `on_stop` was not called, and a script that holds an address
-/// for the leader must release it.
+/// Calls `on_role_change` in the HA loop iteration that finds a leader without both its server and
+/// its lease. Surus stopped nothing, so `on_stop` was not called, but a script that holds an
+/// address for the leader must release it.
 pub fn gave_up(context: &NodeContext) {
     let held = context.view().lease.held;
     let over = {
@@ -118,8 +119,8 @@ fn leads_no_more(told: Option<Role>, told_stop: bool, alive: bool, held: bool) -
     matches!(told, Some(Role::Primary | Role::StandbyLeader)) && !told_stop && !alive && !held
 }
 
-/// Calls `on_start` for a PostgreSQL that ran before this daemon, as Patroni does. The next change
-/// of role is then called as one.
+/// Calls `on_start` for a server that was already running when the daemon started, as Patroni does.
+/// The next role change is then reported as such.
 pub fn adopted(context: &Rc<NodeContext>) {
     let untold = {
         let seen = context.seen.borrow();
@@ -132,8 +133,9 @@ pub fn adopted(context: &Rc<NodeContext>) {
     }
 }
 
-/// Calls `on_role_change` for a standby that leads from now on. `/standby_leader` answers 200 already: a
-/// script that moves an address need not wait until the remote is compared.
+/// Calls `on_role_change` for a standby that has become the standby leader. `/standby_leader`
+/// already returns 200, so a script that moves an address need not wait for the comparison with the
+/// remote cluster.
 pub fn leads_standbys(context: &NodeContext) {
     let serves = context.seen.borrow().server.sql.is_some();
     let told = context.seen.borrow().called.role;
@@ -142,7 +144,8 @@ pub fn leads_standbys(context: &NodeContext) {
     }
 }
 
-/// Calls `on_stop`, except within a restart. A primary that hands over has the role `demoted`.
+/// Calls `on_stop`, except during a restart. A primary that is switching over or stepping down is
+/// reported with the role `demoted`.
 pub fn stopped(context: &Rc<NodeContext>, role: Role) {
     let state = context.seen.borrow().node_state;
     if state != Some(State::Restarting) {
@@ -153,7 +156,8 @@ pub fn stopped(context: &Rc<NodeContext>, role: Role) {
     }
 }
 
-/// Calls `on_role_change` if the upstream brings another role, else `on_reload` if it is a new one.
+/// Calls `on_role_change` if the new upstream changes the role, or else `on_reload` if the upstream
+/// has changed.
 pub fn pointed(context: &Rc<NodeContext>, changed: bool) {
     let role = context.standby_role();
     if context.seen.borrow().called.role.is_some_and(|told| told != role) {
@@ -163,8 +167,9 @@ pub fn pointed(context: &Rc<NodeContext>, changed: bool) {
     }
 }
 
-/// Waits for the callbacks of a stop, which would end with the daemon: `on_stop` may still be taking
-/// the leader's address off this host. In a pause PostgreSQL runs on, and none is waited for.
+/// Waits for the callbacks of a stop, which would be killed with the daemon. `on_stop` may still be
+/// removing the leader's address from this host. Does not wait if PostgreSQL keeps running, as it
+/// does in pause mode.
 pub async fn finish(context: &NodeContext) {
     if context.seen.borrow().server.postmaster_alive {
         return;

@@ -1,11 +1,12 @@
-//! Keeps a dying leader from having sent consumers of logical decoding what the next one lacks: sets
-//! `synchronized_standby_slots`, which exists from PostgreSQL 17 on.
+//! Maintains `synchronized_standby_slots` (PostgreSQL 17 and later), so that a failing leader has
+//! not sent changes to logical decoding consumers that the next leader lacks.
 use crate::node::NodeContext;
 use crate::node::config_files::{self, AWAITED_SLOTS};
 use surus_pure::cluster::slots::synchronized::awaited_slots;
 use surus_pure::problem::Problem;
 
-/// Has the leader's consumers wait for the standbys that may follow it now, with the housekeeping.
+/// Makes the leader's logical decoding consumers wait for the standbys that could currently succeed
+/// it. Runs during periodic maintenance.
 pub async fn keep_awaited_slots(context: &NodeContext) {
     if context.seen.borrow().server.sql.is_none() {
         return;
@@ -21,7 +22,7 @@ pub async fn keep_awaited_slots(context: &NodeContext) {
         Ok(()) => {
             tracing::info!(slots, "set {AWAITED_SLOTS}, which any other value of it overrides")
         }
-        // Tried again with the next housekeeping.
+        // The next periodic maintenance retries.
         Err(problem) => {
             context.seen.borrow_mut().settings.awaited_slots = before;
             context.warn_once(&format!("{AWAITED_SLOTS} was not set: {problem}"));
@@ -53,7 +54,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
     use surus_pure::flow::node::State;
 
-    /// Without it a consumer would wait for ever for a standby that is away.
+    /// Otherwise a consumer would wait forever for an unavailable standby.
     #[actix::test]
     async fn a_standby_is_awaited_while_it_is_heard_and_streams() {
         let node = MadeUp::new("");

@@ -46,7 +46,7 @@ fn a_cluster_that_follows_another_begins_as_that() {
     assert_eq!(role_at_creation(None), Role::Primary);
 }
 
-/// Its script may move an address to it.
+/// The script may move an address to the new standby leader.
 #[actix::test]
 async fn a_standby_that_begins_to_lead_is_told_while_it_serves() {
     let node = MadeUp::new("");
@@ -65,7 +65,7 @@ async fn a_standby_that_begins_to_lead_is_told_while_it_serves() {
     assert_eq!(told(true, replica, 2), replica, "another one leads");
 }
 
-/// The words that the script writes down which is called then.
+/// Runs `call` and returns the line that the callback script writes.
 async fn words(node: &MadeUp, call: impl FnOnce(&Rc<NodeContext>)) -> String {
     call(&node.context);
     let note = node.dir.path().join("told");
@@ -80,7 +80,7 @@ async fn words(node: &MadeUp, call: impl FnOnce(&Rc<NodeContext>)) -> String {
     panic!("no script was called");
 }
 
-/// The first one goes on until a newer one ends it.
+/// The first callback keeps running until a newer callback kills it.
 #[actix::test]
 async fn each_occasion_is_told_with_the_role_of_then() {
     let script = "sh -c 'echo $1 $2 >> DIR/told; test $1 != on_start || sleep 60' script";
@@ -115,7 +115,7 @@ async fn each_occasion_is_told_with_the_role_of_then() {
     assert_eq!(node.context.seen.borrow().called.role, Some(Role::Demoted));
 }
 
-/// Scripts move an address by the role, and tell by the rest whether they come late.
+/// Scripts use the role to move an address, and the other values to detect that they run late.
 #[actix::test]
 async fn a_script_is_told_of_the_scope_the_leader_and_the_epoch() {
     let script = "sh -c 'echo $* $SURUS_LEADER $SURUS_EPOCH >> DIR/told' script";
@@ -129,7 +129,7 @@ async fn a_script_is_told_of_the_scope_the_leader_and_the_epoch() {
     assert_eq!(told, "on_stop primary demo n2 3");
 }
 
-/// Each would end the one before it half way, whatever that holds.
+/// Otherwise each callback would kill its predecessor midway, whatever resources that holds.
 #[actix::test]
 async fn callbacks_wait_for_their_turn_where_they_are_to() {
     let script = "sh -c 'sleep 0.2; echo $1 >> DIR/told' script";
@@ -143,7 +143,8 @@ async fn callbacks_wait_for_their_turn_where_they_are_to() {
     assert_eq!(told, "on_start\non_stop\n");
 }
 
-/// They end with the daemon: half a script would leave the leader's address on this host.
+/// Callbacks are killed with the daemon, and an interrupted script would leave the leader's address
+/// on this host.
 #[actix::test]
 async fn callbacks_of_a_stop_are_waited_for() {
     let script =
@@ -161,7 +162,8 @@ async fn callbacks_of_a_stop_are_waited_for() {
     assert!(is_told());
 }
 
-/// A script that holds an address for it would hold it for ever, or be called again and again.
+/// Otherwise a script that holds an address for the leader would hold it forever, or be called
+/// repeatedly.
 #[actix::test]
 async fn a_leader_that_crashes_after_a_restart_is_demoted_once() {
     let node = MadeUp::new("");
@@ -173,7 +175,7 @@ async fn a_leader_that_crashes_after_a_restart_is_demoted_once() {
     assert_eq!(node.context.seen.borrow().called.role, Some(Role::Demoted));
 }
 
-/// A switchover is no stop for the scripts: they release what belongs to the leader.
+/// For the scripts, a switchover is not a plain stop: they release the leader's resources.
 #[actix::test]
 async fn a_stop_is_told_unless_it_is_half_a_restart() {
     let node = MadeUp::new("");
@@ -187,7 +189,7 @@ async fn a_stop_is_told_unless_it_is_half_a_restart() {
     assert!(!told(Some(State::Restarting)));
 }
 
-/// The next change of role is then called as one.
+/// The next role change is then reported as such.
 #[actix::test]
 async fn a_server_from_before_the_daemon_is_told_of_once_it_serves() {
     let node = MadeUp::new("");
