@@ -1,9 +1,9 @@
-//! Repetition of the steps of a cluster's creation after the guard has stopped PostgreSQL.
+//! Retries bootstrap steps after the guard has stopped PostgreSQL.
 //!
-//! A daemon that restarts around its guard's deadline finds a server that is about to be stopped,
-//! or was. That is no fault of the cluster that is being created: a step waits until the lease is
-//! live again, and is repeated on a server that runs. Where the lease is lost instead, the flow
-//! leaves the state, which cancels the step.
+//! A daemon that restarts close to its guard's deadline finds a server that has been stopped or is
+//! about to be. This is not a failure of the bootstrap. The step waits until the lease is live
+//! again, and is then retried on a running server. If the lease is lost instead, the flow leaves
+//! the state, which cancels the step.
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,27 +16,28 @@ use surus_pure::operation::{Report, StartAs};
 use surus_pure::problem::Problem;
 
 const STEP: Duration = Duration::from_millis(50);
-/// Time within which the guard stops a server and counts the stop.
+/// Time within which the guard stops a server and records the stop.
 const FENCE_MAX: Duration = Duration::from_millis(700);
 
-/// The server that a step needs.
+/// The server that a step requires.
 #[derive(Clone, Copy, Debug)]
 pub enum Needs {
-    /// None: the step starts one itself, or needs none.
+    /// No server, or the step starts the server itself.
     Nothing,
-    /// The restored one, in recovery or past it.
+    /// The restored server, during or after recovery.
     Restored,
-    /// The restored one, past recovery.
+    /// The restored server, after recovery.
     Recovered,
-    /// A primary with its usual configuration.
+    /// A primary with its normal configuration.
     Primary,
 }
 
-/// Runs a step of the creation, and repeats it where it failed because the guard stopped
-/// PostgreSQL. Without a time limit of its own.
+/// Runs a bootstrap step, and retries it if it failed because the guard stopped PostgreSQL. There
+/// is no timeout.
 ///
 /// # Errors
-/// Those of the step, if the guard stopped nothing meanwhile and the lease is live.
+/// Returns the step's error if the guard has not stopped the server in the meantime and the lease
+/// is live.
 pub async fn retried<F>(
     context: &Rc<NodeContext>,
     needs: Needs,
@@ -60,7 +61,7 @@ where
     }
 }
 
-/// True when the guard, which had counted so many stops then, has stopped nothing since.
+/// Returns true if the guard's stop count is still `fences` and the lease is live.
 fn failed_by_itself(context: &NodeContext, fences: u64) -> bool {
     fences == self::fences(context) && is_live(context)
 }
@@ -88,7 +89,7 @@ async fn revive(context: &Rc<NodeContext>, needs: Needs) -> Result<Report, Probl
     }
 }
 
-/// Waits until our lease has a deadline ahead; returns its epoch.
+/// Waits until this node's lease has a deadline in the future, and returns its epoch.
 async fn live_epoch(context: &Rc<NodeContext>) -> u64 {
     loop {
         if is_live(context) {
@@ -98,7 +99,7 @@ async fn live_epoch(context: &Rc<NodeContext>) -> u64 {
     }
 }
 
-/// Number of times that the guard has stopped PostgreSQL.
+/// Returns the number of times that the guard has stopped PostgreSQL.
 fn fences(context: &NodeContext) -> u64 {
     context.guarding.process.borrow().as_ref().map_or(0, |guard| guard.view().fenced_count)
 }
@@ -115,7 +116,7 @@ mod tests {
     use crate::guard::Guard;
     use crate::node::testing::MadeUp;
 
-    /// A daemon that came back in the middle of the creation may have none. Promise P1.
+    /// A daemon that restarted in the middle of a bootstrap may have no guard. Promise P1.
     #[actix::test]
     async fn no_step_of_the_creation_begins_without_a_guard() {
         let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -126,8 +127,8 @@ mod tests {
         assert!(refused.says("the guard could not be started"), "{refused}");
     }
 
-    /// The server ends first, and the guard counts that a moment later. What fails by itself after that is not repeated
-    /// for ever.
+    /// The server exits first, and the guard records the stop a moment later. A later failure that
+    /// the guard did not cause is not retried forever.
     #[actix::test]
     async fn a_step_whose_server_the_guard_has_stopped_is_repeated() {
         let node = MadeUp::new("watchdog: {mode: off}\n");
@@ -153,7 +154,7 @@ mod tests {
         assert!(done.is_err() && calls.get() == 2, "{done:?} after {} calls", calls.get());
     }
 
-    /// Else a step of the creation would begin under a lease that is over.
+    /// Otherwise a bootstrap step would start under an expired lease.
     #[actix::test]
     async fn only_a_lease_with_a_deadline_ahead_is_live() {
         let node = MadeUp::new("");
