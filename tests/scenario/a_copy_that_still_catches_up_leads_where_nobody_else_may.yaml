@@ -1,5 +1,8 @@
-scenario: "a copy that still catches up leads where nobody else may"
-source: "surus sim --seed 12001934: no unfinished copy was a candidate, and none is ever finished where nobody leads"
+scenario: >-
+  A replica that is still catching up becomes the leader when no other member is eligible.
+source: >-
+  surus sim --seed 12001934: an unfinished replica was never a candidate, and a build never finishes
+  without a leader
 cluster:
   seed: 12001934
   nodes: 5

@@ -1,6 +1,7 @@
 scenario: >-
-  A replica is away, and the leader dies meanwhile. The slots that the next leader had as a replica hold what the absent one lacks, and what
-  the client of a permanent slot has not read yet.
+  The leader fails while a replica is down. The slots that the new leader maintained as a replica
+  retain the WAL that the absent replica lacks, and the WAL that the client of a permanent slot has
+  not read yet.
 source: ha-parity SL-3, SL-9, SL-41
 cluster:
   seed: 31

@@ -1,5 +1,5 @@
 scenario: >-
-  Every machine loses its power at once; whoever has less of the log must not win.
+  All hosts lose power at the same time. A voter with a shorter Raft log must not win the election.
 source: users-and-peers 4.3, 1
 cluster: {seed: 11, flush_ms_max: 300, heal_at: 45000}
 story:

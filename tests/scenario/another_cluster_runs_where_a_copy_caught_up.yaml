@@ -1,5 +1,6 @@
 scenario: >-
-  While the daemon of a member that catches up is away, another cluster comes to run on its data directory; the build ends, and the operator is asked.
+  While the daemon of a member that is catching up is down, a different cluster is started on its
+  data directory. The build stops and operator action is requested.
 source: surus sim --seed 3010564
 cluster:
   seed: 3010564

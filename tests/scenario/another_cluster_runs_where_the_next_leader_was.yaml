@@ -1,5 +1,6 @@
 scenario: >-
-  A member is granted the lease, dies, and another cluster runs on its data directory when it comes back: that is not promoted.
+  A member is granted the lease and crashes. When it returns, a different cluster is running on its
+  data directory. That server is not promoted.
 source: surus sim --seed 9029062
 cluster:
   seed: 9029062

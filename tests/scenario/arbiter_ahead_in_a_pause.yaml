@@ -1,5 +1,6 @@
 scenario: >-
-  In a pause another arbiter answers the leader's renewals and is ahead: the guard gets no deadline back, with which a daemon that ends then would take PostgreSQL with it.
+  During a pause, a new arbiter whose Raft log is ahead answers the leader's renewals. The guard is
+  not given a deadline again, because a deadline would stop PostgreSQL if the daemon then exited.
 source: ha-parity PA-30
 cluster: {seed: 3, config: {ttl: 2, loop_wait: 1, retry_timeout: 1}, flush_ms_max: 400, heal_at: 32000}
 story:

@@ -1,6 +1,7 @@
 scenario: >-
-  The arbiter's disk hangs while the cluster stops following the other site. The new primary writes, and fails before the arbiter has applied that: what
-  it wrote bounds the next decision all the same.
+  The arbiter's disk hangs while the cluster stops following the remote site. The new primary
+  accepts writes and fails before the arbiter has applied the change. Those writes still constrain
+  the next leader election.
 source: surus sim --seed 1797904543236 --vary tests/scenario
 cluster:
   seed: 1797904543236

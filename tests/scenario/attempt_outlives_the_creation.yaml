@@ -1,8 +1,10 @@
 scenario: >-
-  A node's own attempt to create the cluster still runs when another has created it.
+  The server from a node's bootstrap attempt is still running when another node has initialized the
+  cluster.
 source: found by the simulator, seed 249069
-# The attempt could not be stopped, its lease ran out while the host was suspended, and its server was in
-# recovery: neither the cluster's nor anybody's to follow. It is ended, and a copy takes its place.
+# The attempt could not be stopped, its lease expired while the host was suspended, and its server
+# was in recovery. That server neither belongs to the cluster nor can be followed. It is stopped and
+# replaced by a new replica.
 cluster:
   seed: 249069
   nodes: 3

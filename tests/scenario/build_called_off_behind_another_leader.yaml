@@ -1,7 +1,8 @@
 scenario: >-
-  A copy is called off after its leader has changed twice.
-source: found by random stories
-# It streams from the leader that it was made of: what the node was last told to follow is no longer known.
+  A replica build is canceled after the leader has changed twice.
+source: found by random scenarios
+# The replica streams from the leader that it was copied from, so the upstream that the node last
+# recorded is no longer valid.
 cluster: {seed: 8423, nodes: 3, config: {ttl: 2, loop_wait: 1, retry_timeout: 1}, copy_ms_max: 500, stream_ms_max: 400, start_ms_max: 3000, methods: [pitr], has_tool: true, heal_at: 29231}
 story:
   - {at_ms: 11879, fault: {power_cut: {target: leader, ms: 5340}}}

@@ -1,5 +1,6 @@
 scenario: >-
-  The copy of a standby cluster's first leader is called off; the next attempt is not.
+  The build of a standby cluster's first leader is canceled. The cancellation does not affect the
+  next attempt.
 source: surus sim --seed 1107736
 cluster:
   seed: 1107736

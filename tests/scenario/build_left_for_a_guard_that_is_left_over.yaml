@@ -1,5 +1,6 @@
 scenario: >-
-  The build of a copy is left because a guard of an earlier attempt to create the cluster is still armed; the server that the build had started gets an upstream.
+  A replica build is interrupted because the guard of an earlier bootstrap attempt is still armed.
+  The server that the build started is given an upstream.
 source: surus sim --seed 1116665
 cluster:
   seed: 1116665

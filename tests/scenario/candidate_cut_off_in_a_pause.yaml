@@ -1,7 +1,8 @@
 scenario: >-
-  In a pause the candidate of a switchover is cut off while the leader stops for it: the member that has everything is named in its place, and leads.
+  During a pause, the switchover candidate is partitioned while the leader shuts down. The member
+  that has all WAL replaces the candidate and becomes the leader.
 source: ha-parity SW-8, PA-39
-# The stop begins a second after the order, more or less.
+# The shutdown starts about one second after the request.
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -1,5 +1,6 @@
 scenario: >-
-  The leader is told to hand over to a standby, which is cut off from it a moment later: the lease goes to a member that has everything, or to none.
+  A switchover is requested, and the candidate is partitioned from the leader immediately afterward.
+  The lease is handed over only to a member that has all WAL.
 source: ha-parity SW-8, I-SW-2
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

@@ -1,8 +1,8 @@
 scenario: >-
-  The candidate of a switchover is cut off while the leader stops for it, and does not get the rest of its WAL. After a few seconds another member leads, or the old
-  leader again.
+  The switchover candidate is partitioned while the leader shuts down, and does not receive the
+  remaining WAL. After a few seconds, another member or the old leader becomes the leader.
 source: ha-parity SW-4, SW-8, I-SW-3
-# The stop begins a second after the order, more or less.
+# The shutdown starts about one second after the request.
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -1,5 +1,5 @@
 scenario: >-
-  The source of a copy dies while the copy is made.
+  The source of a base backup fails during the backup.
 source: users-and-peers 4.3, 22
 cluster: {seed: 22, copy_ms_max: 6000, heal_at: 60000}
 story:

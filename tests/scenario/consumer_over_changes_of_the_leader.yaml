@@ -1,5 +1,6 @@
 scenario: >-
-  A consumer of logical decoding goes on at one leader after the other, whether the last one left in order or died.
+  A logical decoding consumer resumes on each new leader, whether the previous leader shut down
+  cleanly or crashed.
 source: ha-parity SL-20, SL-22, I-SL-4
 cluster:
   seed: 21
@@ -12,7 +13,7 @@ cluster:
   heal_at: 130000
 story:
   - {at_ms: 42900, expect: {leader: some, consumer_begins: 1}}
-  # The consumer is away from 40 s to 45 s.
+  # The consumer is disconnected from 40 s to 45 s.
   - {at_ms: 43000, fault: switchover}
   - {at_ms: 60000, expect: {leader: another, consumer_begins: 1}}
   - {at_ms: 60100, fault: {power_cut: {target: leader, ms: 15000}}}

@@ -1,6 +1,7 @@
 scenario: >-
-  Members that are tagged nofailover drop their copies of a logical slot, which would hold WAL for ever. Without the tag
-  one of them leads before it has another copy: the consumer begins anew, and misses nothing without a word.
+  Members tagged nofailover drop their copies of a logical slot, which would otherwise retain WAL
+  forever. After the tag is removed, one of them becomes the leader before it has copied the slot
+  again. The consumer starts over and does not miss changes silently.
 source: ha-parity SL-48, TG-4, I-SL-2, I-SL-4
 cluster:
   seed: 23

@@ -1,5 +1,6 @@
 scenario: >-
-  Every third operation fails by itself: copies, starts, rewinds; it is tried again until it is well.
+  About one in three operations (base backups, starts and rewinds) fails at random. Operations are
+  retried until the cluster is healthy.
 source: users-and-peers 4.3, 20
 cluster: {seed: 21, operations_fail: 300, heal_at: 90000}
 story:

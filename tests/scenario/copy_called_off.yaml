@@ -1,6 +1,6 @@
 scenario: >-
-  A new copy is called off while it is made, and another one is made.
-source: a planted fault (a build that was called off has pointed its copy)
+  A replica build is canceled while it is running, and a new build follows.
+source: a mutation (a canceled build is assumed to have set its replica's upstream)
 cluster: {seed: 45, copy_ms_max: 4000, heal_at: 45000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -1,7 +1,9 @@
 scenario: >-
-  The leader is deposed while a copy is made of it, and the copy starts under the next one.
-source: found by random stories
-# A copy of what the old leader had must not wait for the new one's position: it would wait for ever.
+  The leader is deposed while a base backup is taken from it, and the new replica starts under the
+  next leader.
+source: found by random scenarios
+# A copy of the old leader's data must not wait for the new leader's WAL position, because it would
+# wait forever.
 cluster: {seed: 52157, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, stream_ms_max: 400, copy_ms_max: 4000, look_ms_max: 200, heal_at: 22587}
 story:
   - {at_ms: 12000, fault: {reinitialize: {target: n2}}}

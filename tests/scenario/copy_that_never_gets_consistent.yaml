@@ -1,7 +1,8 @@
 scenario: >-
-  The leader is cut off while a copy of it starts, and the copy needs WAL that nobody has.
-source: found by random stories
-# Its PostgreSQL runs and accepts no connection, for ever: the copy is made anew.
+  The leader is partitioned while a replica copied from it starts, and the replica needs WAL that no
+  member has.
+source: found by random scenarios
+# The replica's PostgreSQL runs but never accepts connections, so the replica is rebuilt.
 cluster: {seed: 1187, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, stream_ms_max: 1500, flush_ms_max: 400, start_ms_max: 3000, methods: [pitr], heal_at: 15011}
 story:
   - {at_ms: 12000, fault: {reinitialize: {target: n0}}}

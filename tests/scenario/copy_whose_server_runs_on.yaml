@@ -1,7 +1,9 @@
 scenario: >-
-  A copy's server could not be stopped and runs on; then the leader that it was made of is lost, and with it the end of what was copied.
-source: found by random stories; told anew
-# The data directory is refused while the earlier copy's server runs: it is stopped first. n1 gets nothing from the moment before the copy on, and leads afterwards.
+  The server on a new copy could not be stopped and keeps running. The leader from which it was
+  copied then fails, and the last WAL of the copy is lost with it.
+source: found by random scenarios; rewritten
+# The data directory cannot be emptied while the earlier copy's server is running, so that server is
+# stopped first. n1 receives no WAL from just before the copy, and later becomes the leader.
 cluster: {seed: 747, copy_ms_max: 200, start_ms_max: 6000, write_ms_max: 30, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

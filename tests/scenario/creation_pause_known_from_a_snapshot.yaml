@@ -1,5 +1,6 @@
 scenario: >-
-  Two attempts to create the cluster fail; the arbiter of afterwards heard of it from a snapshot, and tries again.
+  Two attempts to initialize the cluster fail. A later arbiter learns of the failures from a
+  snapshot and retries.
 source: safety P7; found by the simulator (seed 1001169)
 cluster:
   seed: 1001169

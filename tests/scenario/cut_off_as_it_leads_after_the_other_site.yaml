@@ -1,13 +1,15 @@
 scenario: >-
-  A leader with a synchronous standby follows the other site for a while, and leads again under the same lease. It waits for no standby at first, and is cut
-  off before the log says so: the standby of then lacks what it acknowledges, and must not lead.
+  A leader with a synchronous standby follows the remote site for a while and is then promoted again
+  under the same lease. At first it waits for no standby, and it is partitioned before the Raft log
+  records that. The former synchronous standby lacks the commits acknowledged since, and must not
+  become the leader.
 source: surus sim --seed 4000800
 cluster: {seed: 7, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 60000}
 story:
   - {at_ms: 10000, fault: {sites_change: {ms: 8000}}}
   - {at_ms: 17000, expect: {leader: n0, timeline: 2}}
   - {at_ms: 26000, fault: {sites_change: {ms: 60000}}}
-  # It is being promoted.
+  # n0 is being promoted.
   - {at_ms: 27500, fault: {isolate: {target: n0, ms: 15000}}}
   - {at_ms: 28500, expect: {leader: n0, timeline: 4}}
   - {at_ms: 41000, expect: {leader: none}}

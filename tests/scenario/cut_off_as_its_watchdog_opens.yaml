@@ -1,5 +1,6 @@
 scenario: >-
-  The next leader is cut off as soon as its watchdog counts: its guard stops it before the device resets it.
+  The new leader is partitioned as soon as its watchdog is armed. Its guard stops PostgreSQL before
+  the watchdog resets the host.
 source: ha-parity WD-10, I-WD
 cluster: {seed: 22, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 90000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  The leader of a cluster that is to follow another one is cut off before the log knows that it stepped down; the next leader is promoted, and steps down.
+  The leader of a cluster that is becoming a standby cluster is partitioned before the Raft log
+  records its demotion. The next leader is promoted and then steps down.
 source: surus sim --seed 232 --clustered
 cluster:
   seed: 232

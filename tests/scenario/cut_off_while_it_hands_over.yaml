@@ -1,8 +1,9 @@
 scenario: >-
-  The leader hands over and is cut off before it hears that the lease is no longer its own.
+  The leader performs a switchover and is partitioned before it learns that it no longer holds the
+  lease.
 source: found by the simulator, seed 54653
-# Its lease would still have lasted for most of the ttl. Whoever has asked for the end of its own lease
-# never counts on it again.
+# The lease would have remained valid for most of the ttl. A node that has asked to release its
+# lease never relies on that lease again.
 cluster:
   seed: 54653
   config: {ttl: 30, loop_wait: 1, retry_timeout: 1}

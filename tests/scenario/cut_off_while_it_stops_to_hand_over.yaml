@@ -1,7 +1,9 @@
 scenario: >-
-  The leader is cut off while it stops for a switchover, and hears of no member that has everything. It starts again after a few seconds.
+  The leader is partitioned while it shuts down for a switchover, and cannot confirm that any member
+  has all WAL. It restarts PostgreSQL after a few seconds.
 source: ha-parity SW-8, I-SW-1, I-SW-3
-# The stop begins half a second after the order. A start as a primary counts as a promotion.
+# The shutdown starts half a second after the request. A start as a primary is counted as a
+# promotion.
 cluster: {seed: 2, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:
   - {at_ms: 20000, expect: {leader: some, well: true, promotions: 1}}

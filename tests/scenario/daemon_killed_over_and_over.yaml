@@ -1,5 +1,5 @@
 scenario: >-
-  A supervisor starts the leader's daemon again and again: its PostgreSQL stays what it is.
+  A supervisor restarts the leader's daemon repeatedly. Its PostgreSQL remains the primary.
 source: users-and-peers 4.3, 40
 cluster: {seed: 35, heal_at: 40000}
 story:

@@ -1,9 +1,11 @@
 scenario: >-
-  The daemon is killed while it promotes, and comes back knowing less of the log than before.
+  The daemon is killed during a promotion and restarts with less of the Raft log applied than
+  before.
 source: found by the simulator, seed 1973
-# n1 begins timeline 3 and dies before anybody has received it. The number for the next leader is set aside with
-# the lease. That entry is in the log of the daemon that comes back, but nobody has told it yet that it is
-# agreed on (the disks are slow): the flow's own record has to know the number.
+# n1 starts timeline 3 and fails before any member has received it. The next leader's timeline ID is
+# reserved with the lease. The restarted daemon has that entry in its Raft log but does not yet know
+# that it is committed, because the disks are slow. The flow's own record must therefore contain the
+# timeline ID.
 cluster:
   seed: 1973
   config: {ttl: 2, loop_wait: 1, retry_timeout: 1}

@@ -1,9 +1,11 @@
 scenario: >-
-  The leader's daemon is killed, returns before its lease is over, and has not heard again what it had told the log.
-source: found by random stories
-# Its disk calls the last entry written, not committed: in what it knows, it waits for nobody yet. It begins to
-# wait for another standby, while the log counts on the first: what was acknowledged then would be lost with
-# the next death. Nobody leads before it has applied what the arbiter had when it answered.
+  The leader's daemon is killed and restarts before its lease expires, but has not yet reapplied its
+  own Raft log entries.
+source: found by random scenarios
+# On its disk, the last entry is written but not marked as committed, so its state shows no
+# synchronous standby yet. It would start to wait for another standby while the Raft log still
+# relies on the first. Commits acknowledged then would be lost in the next failure. A node therefore
+# acts as the leader only after it has applied everything that the arbiter had when it responded.
 cluster: {seed: 41402, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, stream_ms_max: 400, copy_ms_max: 500, flush_ms_max: 400, methods: [pitr], look_ms_max: 200, heal_at: 23976}
 story:
   - {at_ms: 12000, fault: {reinitialize: {target: n0}}}

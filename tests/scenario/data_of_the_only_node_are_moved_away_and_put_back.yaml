@@ -1,6 +1,7 @@
 scenario: >-
-  The only node's data directory is moved away, and put back when the node waits for a leader to copy from: it leads again.
-source: a run of the torture with real clusters
+  The only node's data directory is moved away, and is put back while the node waits for a leader to
+  copy from. The node becomes the leader again.
+source: a torture test run with real clusters
 cluster: {seed: 19, nodes: 1, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:
   - {at_ms: 14000, expect: {leader: some}}

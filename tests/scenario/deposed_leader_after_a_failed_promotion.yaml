@@ -1,7 +1,8 @@
 scenario: >-
-  A leader is cut off and writes on; the one that is granted the lease next fails, and another begins a timeline,
-  whose number does not follow the parent's. That one dies, and the first comes back with its tail.
-source: issue 14; the tail on the parent counted again
+  A leader is partitioned and keeps writing. The next lease holder fails to promote, and another
+  member starts a timeline whose ID does not directly follow its parent's. That member fails, and
+  the first leader returns with its unreplicated WAL.
+source: issue 14; unreplicated WAL on the parent timeline was counted again
 cluster:
   seed: 11
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}

@@ -1,6 +1,6 @@
 scenario: >-
   Each link between three servers fails in one direction, in turn, with the shortest ttl. The primary keeps its lease.
-source: a cut link on real hosts
+source: a link failure on real hosts
 cluster: {seed: 4, nodes: 3, heal_at: 128000, config: {ttl: 2, loop_wait: 1, retry_timeout: 1}}
 story:
   - {at_ms: 14000, expect: {leader: some, promotions: 1}}

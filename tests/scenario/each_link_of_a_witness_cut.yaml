@@ -1,6 +1,6 @@
 scenario: >-
   The links between the witness and each of two servers fail in turn. The primary keeps its lease.
-source: a cut link on real hosts
+source: a link failure on real hosts
 cluster: {seed: 3, nodes: 3, witnesses: 1, heal_at: 92000, config: {ttl: 5, loop_wait: 1, synchronous_mode: true, synchronous_mode_strict: true}}
 story:
   - {at_ms: 14000, expect: {leader: some, promotions: 1}}

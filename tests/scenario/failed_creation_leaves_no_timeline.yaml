@@ -1,6 +1,6 @@
 scenario: >-
-  The first attempt to create the cluster restored a backup and began another timeline; the second one ran
-  initdb. A member that lags may not lead all the same.
+  The first attempt to initialize the cluster restored a backup and started a new timeline. The
+  second attempt ran initdb. A lagging member still must not become the leader.
 source: surus sim --seed 9641301
 cluster:
   seed: 9641301

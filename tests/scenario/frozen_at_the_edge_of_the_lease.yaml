@@ -1,5 +1,6 @@
 scenario: >-
-  The leader's daemon is frozen for just as long as the lease lasts, twice; the clocks are as wrong as they may be.
+  The leader's daemon is frozen twice for about the duration of the lease, with the maximum
+  permitted clock drift.
 source: users-and-peers 4.3, 8
 cluster: {seed: 16, ppm: [4900, -4900, -4900], heal_at: 45000}
 story:

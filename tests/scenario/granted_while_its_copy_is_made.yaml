@@ -1,5 +1,6 @@
 scenario: >-
-  an operator's failover in synchronous mode names a member whose copy is still being made, and its host loses power before it promotes: what was before holds again (P7)
+  In synchronous mode, an operator requests a failover to a member that is still being built, and
+  its host loses power before the promotion. The state from before the failover applies again (P7).
 source: surus sim --seed 1010345
 cluster:
   seed: 1010345

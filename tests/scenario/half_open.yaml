@@ -1,5 +1,5 @@
 scenario: >-
-  The leader hears everybody and nobody hears it.
+  The leader receives messages from all nodes, but no node receives the leader's messages.
 source: users-and-peers 4.3, 28
 cluster: {seed: 29, heal_at: 50000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  A leader is lost for good, and no member is near enough to lead. The arbiter that decides later joined after its death, and never heard how far it was.
+  A leader fails permanently, and every member lags too far to replace it. The arbiter that decides
+  later joined after the failure and never received the leader's WAL position.
 source: surus sim --seed 9005483 --clustered
 cluster:
   seed: 9005483

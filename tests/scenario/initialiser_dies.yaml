@@ -1,5 +1,6 @@
 scenario: >-
-  Who creates the cluster dies in the middle of it, and again; the cluster is created once.
+  The node that initializes the cluster crashes twice during initialization. The cluster is
+  initialized exactly once.
 source: users-and-peers 4.3, 14
 cluster: {seed: 17, heal_at: 60000}
 story:

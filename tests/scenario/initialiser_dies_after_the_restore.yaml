@@ -1,5 +1,5 @@
 scenario: >-
-  Who restores the cluster from a backup dies while recovery runs, and goes on.
+  The node that restores the cluster from a backup crashes during recovery and then resumes.
 source: users-and-peers 4.3, 14 and 17
 cluster: {seed: 18, methods: [pitr], heal_at: 60000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  The disk under the journal is full on the leader: it fences itself and another leads.
+  The disk that holds the leader's journal is full. The leader fences itself and another member
+  takes over.
 source: users-and-peers 4.3, 5
 cluster: {seed: 13, heal_at: 40000}
 story:

@@ -1,9 +1,9 @@
 scenario: >-
-  A proposal of the synchronous set is applied long after the leader gave up waiting for it.
+  A proposal of the synchronous set is applied long after the leader stopped waiting for it.
 source: found by the simulator, seed 6922 of build 8c47588
-# The leader proposes {n2} while the disks of the others hang, gives up, and n2 stops streaming: now
-# PostgreSQL may wait for fewer only when that entry can name n2 no more. It is applied ten seconds
-# later, and n2 lacks all that was acknowledged meanwhile.
+# The leader proposes {n2} while the other nodes' disks hang. The proposal times out, and n2 stops
+# streaming. PostgreSQL may now wait for fewer standbys only once that entry can no longer name n2.
+# The entry is applied ten seconds later, and n2 lacks all commits acknowledged in the meantime.
 cluster:
   seed: 1
   config: {ttl: 30, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}

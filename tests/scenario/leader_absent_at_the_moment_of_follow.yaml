@@ -1,5 +1,5 @@
 scenario: >-
-  The new leader is away at the moment when the others begin to follow it.
+  The new leader is unreachable at the moment when the other members start to follow it.
 source: users-and-peers 4.3, 29
 cluster: {seed: 31, heal_at: 50000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  The leader is cut off with clients on its side: it stops accepting writes before another one begins.
+  The leader is partitioned together with some clients. It stops accepting writes before another
+  member starts to accept them.
 source: users-and-peers 4.3, 28
 cluster: {seed: 28, heal_at: 45000}
 story:

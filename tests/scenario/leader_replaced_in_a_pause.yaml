@@ -1,6 +1,7 @@
 scenario: >-
-  In a pause the leader is lost, and the operator promotes a standby by hand, says that the leader is down, and orders that this one leads: it leads on as it
-  runs, and the old leader follows it when the pause is over.
+  The leader fails during a pause. The operator promotes a standby manually, declares the leader
+  down, and makes the promoted server the leader. That server becomes the leader without a restart,
+  and the old leader follows it after the pause.
 source: ha-parity PA-40
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

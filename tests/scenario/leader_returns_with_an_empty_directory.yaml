@@ -1,5 +1,6 @@
 scenario: >-
-  The leader's machine dies and returns without its data: it is built anew, and never founds a second cluster.
+  The leader's host fails and returns without its data. The node is rebuilt as a replica and never
+  initializes a second cluster.
 source: users-and-peers 4.3, 15
 cluster: {seed: 19, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 60000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  All witnesses are lost for a while. With failsafe_mode the leader goes on writing, as the other server promises to take up no lease.
+  All witnesses are down for a while. With failsafe_mode, the leader keeps accepting writes because
+  the other server promises not to take the lease.
 source: ha-parity FS-2, FS-22
 cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 60000, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:

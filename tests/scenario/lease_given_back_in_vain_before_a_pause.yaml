@@ -1,6 +1,6 @@
 scenario: >-
-  A leader that is cut off stops in order, and its release is lost. The cluster is paused and resumed meanwhile: in a pause
-  no lease runs out by itself, so it is given back again.
+  A partitioned leader shuts down cleanly, and its lease release is lost. The cluster is paused and
+  resumed in the meantime. Leases do not expire during a pause, so the lease is released again.
 source: surus sim --seed 9457364 --clustered
 cluster:
   seed: 9457364

@@ -1,7 +1,11 @@
 scenario: >-
-  The leader is dead and a grant is judged under one maximum_lag_on_failover; the operator has lowered it, and the patch stands before the grant in the log.
-source: surus sim --seed 1101235; told anew with the arbiter's disk hanging between the two
-# n1 lacks three seconds of commits. It may not lead before the arbiter's disk hangs, nor by the limit that is in force afterwards.
+  The leader has failed, and a lease grant is evaluated under one value of maximum_lag_on_failover.
+  The operator has lowered the value, and that change precedes the grant in the Raft log.
+source: >-
+  surus sim --seed 1101235; rewritten with the arbiter's disk hanging between the change and the
+  grant
+# n1 lacks three seconds of commits. It is not eligible before the arbiter's disk hangs, nor under
+# the limit that applies afterward.
 cluster: {seed: 1101235, write_ms_max: 30, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

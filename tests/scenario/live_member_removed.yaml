@@ -1,6 +1,7 @@
 scenario: >-
-  A synchronous standby in other hands is removed while it runs, and streams on. Its leader stops counting on it, and is
-  lost soon after: another leads that has everything. Later the removed node joins as a new member.
+  A synchronous standby outside the operator's control is removed while it is running, and keeps
+  streaming. The leader stops relying on it and fails soon afterward. Another member that has all
+  commits takes over. The removed node later joins as a new member.
 source: operator-surface CON-6
 cluster:
   seed: 4

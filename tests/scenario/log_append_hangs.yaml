@@ -1,5 +1,6 @@
 scenario: >-
-  The disk of the arbiter and leader hangs for long while its heartbeats are fine; nobody loses a write, and nobody else has to lead.
+  The disk of the node that is both arbiter and leader hangs for a long time while its heartbeats
+  continue. No write is lost, and no failover is required.
 source: users-and-peers 4.3, 6
 cluster: {seed: 14, heal_at: 60000}
 story:

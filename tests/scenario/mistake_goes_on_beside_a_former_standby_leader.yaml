@@ -1,4 +1,6 @@
-scenario: A mistake of two sites goes on while a former standby leader still streams from the other one.
+scenario: >-
+  A misconfiguration of the two sites persists while a former standby leader still streams from the
+  remote site.
 source: surus sim --seed 9203211
 cluster:
   seed: 9203211

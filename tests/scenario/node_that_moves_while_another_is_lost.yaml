@@ -1,6 +1,6 @@
 scenario: >-
-  A node gets another Raft address, and the arbiter is lost: without the moved one there is no majority that could put its
-  address into the log. The leader finds it by the operator's word.
+  A node's Raft address changes, and the arbiter fails. Without the moved node, there is no majority
+  to commit its new address. The leader reaches the node at the address supplied by the operator.
 source: operator-surface CON-10
 cluster: {seed: 7, heal_at: 70000}
 story:

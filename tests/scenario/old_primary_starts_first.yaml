@@ -1,5 +1,6 @@
 scenario: >-
-  The leader's machine dies, then its successor's; the first one comes back alone with one other: in synchronous mode nothing that was acknowledged is lost.
+  The leader's host fails, and then its successor's host fails. The first leader returns with only
+  one other member available. In synchronous mode, no acknowledged commit is lost.
 source: users-and-peers 4.3, 24
 cluster: {seed: 25, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 70000}
 story:

@@ -1,7 +1,8 @@
 scenario: >-
-  The leader is lost in a pause, and both standbys are promoted by hand at the same position. One is ordered to lead, and is lost soon after the pause: the other
-  one is on its timeline, and has none of what was acknowledged there.
-source: found by looking for more ways to the loss of seed 1797978735821
+  The leader fails during a pause, and both standbys are promoted manually at the same LSN. The
+  operator makes one of them the leader, and it fails soon after the pause. The other standby has
+  the same timeline ID but none of the commits that this leader acknowledged.
+source: found by searching for other causes of the data loss in seed 1797978735821
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 5000}, heal_at: 75000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
@@ -16,7 +17,7 @@ story:
   - {at_ms: 25000, fault: {replace_leader: {target: n0}}}
   - {at_ms: 31500, expect: {leader: n0}}
   - {at_ms: 36000, fault: {tag: {target: n2, tag: nofailover}}}
-  # It does not follow before the leader is lost.
+  # n1 does not follow the leader before the leader fails.
   - {at_ms: 38100, fault: {freeze: {target: n1, ms: 3000}}}
   - {at_ms: 39500, fault: {power_cut: {target: n0, ms: 20000}}}
   - {at_ms: 58000, expect: {leader: none}}

@@ -1,4 +1,6 @@
-scenario: A host wakes after its lease is over, and the operator has named another member.
+scenario: >-
+  A suspended host resumes after its lease has expired and the operator has chosen another member as
+  the leader.
 source: surus sim --seed 1797787128045 --vary tests/scenario
 cluster:
   seed: 1797787128045

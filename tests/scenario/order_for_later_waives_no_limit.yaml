@@ -1,6 +1,9 @@
 scenario: >-
-  A switchover is ordered for later, the replicas fall behind, and the leader dies before the time has come.
-source: ha-parity HA-2, SD-6; found by the simulator (clustered, seed 241) as soon as it gave such orders
+  A switchover is scheduled, the replicas fall behind, and the leader fails before the scheduled
+  time.
+source: >-
+  ha-parity HA-2, SD-6; found by the simulator (clustered, seed 241) as soon as it generated
+  scheduled switchovers
 cluster:
   seed: 241
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}

@@ -1,7 +1,9 @@
 scenario: >-
-  The leader of a synchronous cluster loses its data, and gives its lease back. The operator names a member that has joined since: it leads.
+  The leader of a synchronous cluster loses its data and releases its lease. The operator requests a
+  failover to a member that has joined since, and that member becomes the leader.
 source: found by the simulator, seed 1797986885427
-# The log went on naming the members that may follow the last leader (failsafe_mode), and no order counted beside it.
+# The Raft log kept listing the permitted successors of the last leader (failsafe_mode), and that
+# list overrode every failover request.
 cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, failsafe_mode: true}, heal_at: 120000}
 story:
   - {at_ms: 0, fault: {comes_late: {node: 2, ms: 20000}}}

@@ -1,5 +1,6 @@
 scenario: >-
-  The time of a switchover comes in a pause. The request is dropped: the leader leads on, then and after the pause.
+  A scheduled switchover falls due during a pause. The request is dropped, and the leader is
+  unchanged during and after the pause.
 source: ha-parity SD-4
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:

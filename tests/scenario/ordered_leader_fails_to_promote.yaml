@@ -1,5 +1,6 @@
 scenario: >-
-  Synchronous mode; the leader has no power, an operator names a replica that lags, and its promotion fails once.
+  In synchronous mode, the leader loses power, an operator requests a failover to a lagging replica,
+  and the promotion fails once.
 source: ha-parity HA-2, safety P7; found by the simulator (clustered, seed 1035966)
 cluster:
   seed: 1035966

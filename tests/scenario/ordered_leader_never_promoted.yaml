@@ -1,5 +1,6 @@
 scenario: >-
-  Synchronous mode; an operator orders a failover to a replica that lags, which never promotes; the old leader returns.
+  In synchronous mode, an operator requests a failover to a lagging replica, which is never
+  promoted. The old leader returns.
 source: ha-parity HA-2, safety P2; found by the simulator (seed 1002007)
 cluster:
   seed: 1002007

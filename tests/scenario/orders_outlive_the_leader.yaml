@@ -1,7 +1,8 @@
 scenario: >-
-  The leader's machine is lost while the replicas are to be made anew by order.
+  The leader's host fails while reinitialization requests for the replicas are pending.
 source: found by the simulator
-# Nobody leads whom they could be copied from, and what they have is all that is left: it stays.
+# There is no leader to copy from, and the replicas hold the only remaining data, so their data is
+# kept.
 cluster: {seed: 49296, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, flush_ms_max: 200, heal_at: 16360}
 story:
   - {at_ms: 11936, fault: {isolate: {target: leader, ms: 17929}}}

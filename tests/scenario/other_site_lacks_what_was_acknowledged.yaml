@@ -1,5 +1,6 @@
 scenario: >-
-  The leader is suspended after its cluster was demoted, and a member that lacks some WAL follows the other site in its place; it gives way to the one that has it.
+  The leader is suspended after its cluster was demoted, and a member that lacks some WAL replaces
+  it as the standby leader. That member yields to the member that has the WAL.
 source: surus sim --seed 2010886
 cluster:
   seed: 2010886

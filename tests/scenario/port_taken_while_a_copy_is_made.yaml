@@ -1,7 +1,11 @@
 scenario: >-
-  A replica is made anew, and another program has PostgreSQL's port when the copy is there.
-source: read in the chart, which threw the copy away and made another one for as long as that lasted
-# Two copies at the beginning and one for the operator: that one is started as soon as the port is free.
+  A replica is reinitialized, and another process is using PostgreSQL's port when the copy
+  completes.
+source: >-
+  found by reading the chart, which discarded the copy and made a new one for as long as the port
+  was in use
+# Two copies are made initially and one at the operator's request. The last copy is started as soon
+# as the port is free.
 cluster: {seed: 31, nodes: 3, heal_at: 90000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

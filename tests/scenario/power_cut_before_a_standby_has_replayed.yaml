@@ -1,7 +1,9 @@
 scenario: >-
-  All hosts lose their power, and the leader's stays down. With a quorum a standby that has yet to replay the last commits leads, not the one that never had them.
+  All hosts lose power, and the leader's host stays down. With quorum commit, the new leader is the
+  standby that has yet to replay the last commits, not the standby that never received them.
 source: docs/proof.md
-# n2 is cut off while n1 alone confirms commits. After its start n1 shows only a part of what it holds.
+# n2 is partitioned while only n1 acknowledges commits. After its restart, n1 reports only part of
+# the WAL that it has.
 cluster:
   seed: 3
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: quorum}

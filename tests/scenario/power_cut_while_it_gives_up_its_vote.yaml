@@ -1,8 +1,9 @@
 scenario: >-
-  The power is cut while a node gives up its vote, and it stays.
-source: found by random stories
-# A daemon that died while it stopped resumes giving its vote up, and then hears that it stays: from then on it
-# is not leaving any more. Else nobody lets it vote again, and the next death takes the majority.
+  A node loses power while it is giving up its vote, and then remains in the cluster.
+source: found by random scenarios
+# A daemon that crashed during shutdown resumes giving up its vote, and then learns that it is to
+# keep running. From then on it is no longer leaving. Otherwise it would never become a voter again,
+# and the next failure would cost the majority.
 cluster: {seed: 67953, nodes: 3, config: {ttl: 2, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 30939}
 story:
   - {at_ms: 12000, fault: {stop: {target: n1, ms: 3124}}}

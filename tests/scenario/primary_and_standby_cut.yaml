@@ -1,5 +1,6 @@
 scenario: >-
-  Leader and one standby do not see each other, a third sees both: one of them writes.
+  The leader and one standby cannot reach each other, and a third node can reach both. Exactly one
+  node accepts writes.
 source: users-and-peers 4.3, 27
 cluster: {seed: 27, heal_at: 50000}
 story:

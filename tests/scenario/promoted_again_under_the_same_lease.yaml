@@ -1,8 +1,11 @@
 scenario: >-
-  A leader without a majority was stopped, and is a standby when it has its lease again. Promoted under that lease it would wait for no standby at first. It
-  is cut off before the log could say so: the standby that it had named lacks what it would acknowledge, and may lead.
+  A leader without a majority was stopped, and is a standby when it regains its lease. If it were
+  promoted under that lease, it would at first wait for no standby. It is partitioned before the
+  Raft log could record that. Its recorded synchronous standby would lack the commits acknowledged
+  then, but is eligible to become the leader.
 source: surus sim --seed 1797975328260
-# It led on adopted data, and has not begun the timeline of its lease: by that alone it could be promoted.
+# The leader ran on adopted data and has not started the timeline reserved with its lease. That
+# condition alone would permit a promotion.
 cluster:
   seed: 7
   nodes: 3

@@ -1,5 +1,6 @@
 scenario: >-
-  A new leader is cut off with its new timeline unrecorded, and comes back; the old one has a tail on the parent.
+  A new leader is partitioned before its new timeline is recorded, and then returns. The old leader
+  has unreplicated WAL on the parent timeline.
 source: safety P2; found by the simulator (clustered, seed 1040933)
 cluster:
   seed: 1040933

@@ -1,6 +1,7 @@
 scenario: >-
-  A server that a person has promoted in a pause is stopped when that is over. The daemon dies over the record of it, and goes on with the stop before it has
-  read in its log that the pause is over.
+  A server that was promoted manually during a pause is stopped when the pause ends. The daemon
+  crashes while journaling that step, and resumes the shutdown before it has read the end of the
+  pause from its Raft log.
 source: surus sim --seed 1797961585943
 cluster: {seed: 21, look_ms_max: 200, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

@@ -1,6 +1,8 @@
 scenario: >-
-  No member leads in a pause, and a person promotes both standbys by hand: they begin the same timeline. The second promotion ends with the pause, so that no
-  poll shows it before, and both become standbys. One leads later. The other one does not take its own commits for the past of that.
+  During a pause without a leader, an operator promotes both standbys manually, and they start the
+  same timeline. The second promotion finishes as the pause ends, so no earlier poll detects it, and
+  both servers become standbys. One later becomes the leader. The other does not mistake its own
+  commits for part of that leader's history.
 source: surus sim --seed 1797976104931
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

@@ -1,12 +1,13 @@
 scenario: >-
-  A standby that was promoted by hand in a pause has written more than the leader, on a timeline of its own. The leader dies soon after the pause, and the
-  other standby lags: no member leads until that leader is back.
-source: found by reading what a second primary can do after its pause
+  A standby that was promoted manually during a pause has written more WAL than the leader, on its
+  own timeline. The leader fails soon after the pause, and the other standby lags. There is no
+  leader until the old leader returns.
+source: found by analyzing what a second primary can do after a pause
 cluster: {seed: 22, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
-  # It is no arbiter any more.
+  # n0 is no longer the arbiter after this.
   - {at_ms: 12000, fault: {isolate: {target: n0, ms: 3500}}}
   - {at_ms: 16000, fault: {tag: {target: n0, tag: nothing}}}
   - {at_ms: 16000, fault: {tag: {target: n1, tag: nothing}}}

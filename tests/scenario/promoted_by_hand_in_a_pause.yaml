@@ -1,5 +1,6 @@
 scenario: >-
-  In a pause a person promotes a standby by hand, and its daemon is started again. It is left alone until the pause is over, and follows the leader then.
+  During a pause, an operator promotes a standby manually, and its daemon is restarted. The server
+  is left unchanged until the pause ends, and then follows the leader.
 source: ha-parity PA-46, PA-54, I-PA
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  A member is promoted in the moment in which its suspended host goes on; what its grant had given up is not counted against the next leader.
+  A member is promoted at the moment when its suspended host resumes. The commits that its lease
+  grant had already given up are not counted as a loss against the next leader.
 source: surus sim --seed 2000746
 cluster:
   seed: 2000746

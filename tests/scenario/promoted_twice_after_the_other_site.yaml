@@ -1,8 +1,8 @@
 scenario: >-
-  The other site stops writing, and two leaders after each other are promoted here.
+  The remote site stops accepting writes, and two leaders are promoted in succession at this site.
 source: found by the simulator, seed 226
-# The first dies with its timeline before anybody has heard of it. What was set aside for it in the log
-# keeps the second from beginning a timeline of the same number.
+# The first leader fails before any member has learned of its timeline. The timeline ID reserved for
+# it in the Raft log prevents the second leader from using the same ID.
 cluster:
   seed: 226
   nodes: 5

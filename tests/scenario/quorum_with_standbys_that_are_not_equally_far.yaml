@@ -1,5 +1,6 @@
 scenario: >-
-  With quorum commit the leader dies while one of its standbys lacks the last commits: none leads by its own answer alone, and the one that has them leads.
+  With quorum commit, the leader fails while one standby lacks the last commits. No standby is
+  elected on its own report alone, and the standby that has the commits becomes the leader.
 source: ha-parity QC-50, I-QC-2
 cluster:
   seed: 7

@@ -1,5 +1,6 @@
 scenario: >-
-  The operator asks for a copy again while the first one runs, and the daemon is killed in the middle of it.
+  The operator requests a second reinitialization while the first is running, and the daemon is
+  killed during the build.
 source: users-and-peers 4.3, 18
 cluster: {seed: 20, copy_ms_max: 6000, heal_at: 60000}
 story:

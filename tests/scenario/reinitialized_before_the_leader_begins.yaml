@@ -1,5 +1,6 @@
 scenario: >-
-  An operator orders a failover to a replica that lags and has the best copy made anew; the new leader dies before it is promoted.
+  An operator requests a failover to a lagging replica and reinitializes the most advanced member.
+  The new leader fails before it is promoted.
 source: safety P7; found by the simulator (seed 1002455)
 cluster:
   seed: 1002455

@@ -1,5 +1,6 @@
 scenario: >-
-  A leader whose data is gone gives its lease back while no majority listens, and is started again before the lease has run out; it does not lead on a copy that was made since.
+  A leader that has lost its data releases its lease while no majority is reachable, and restarts
+  before the lease has expired. It does not act as the leader on a copy made since.
 source: surus sim --seed 1103711
 cluster:
   seed: 1103711

@@ -1,5 +1,6 @@
 scenario: >-
-  both sites write by mistake, and the other one falls silent: none is promoted here to step down in order
+  Both sites accept writes by mistake, and the remote site stops responding. No local member is
+  promoted merely to step down cleanly.
 source: surus sim --seed 6106954
 cluster:
   seed: 6106954

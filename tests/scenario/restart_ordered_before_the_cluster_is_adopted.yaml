@@ -1,6 +1,7 @@
 scenario: >-
-  The first leader's daemon dies while it adopts the data that is there, and the operator orders a restart as soon as it
-  is back. There is no cluster yet that could be paused: the adoption goes on.
+  The first leader's daemon crashes while adopting existing data, and the operator requests a
+  restart as soon as the daemon is back. No cluster exists yet that could be paused, so the adoption
+  continues.
 source: surus sim --seed 9507265
 cluster:
   seed: 9507265

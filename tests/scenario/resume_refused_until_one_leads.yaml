@@ -1,6 +1,7 @@
 scenario: >-
-  No member leads in a pause, and a person promotes both standbys by hand, which begin the same timeline. The end of the pause is refused, as they could not be told
-  apart: the operator lets one lead first, and the other one follows it.
+  During a pause without a leader, an operator promotes both standbys manually, and they start the
+  same timeline. Resuming is refused because their timelines could not be distinguished. The
+  operator first makes one of them the leader, and the other follows it.
 source: ha-parity PA-54
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:

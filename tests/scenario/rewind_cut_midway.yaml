@@ -1,5 +1,5 @@
 scenario: >-
-  The old leader is killed while it rewinds.
+  The old leader is killed during pg_rewind.
 source: users-and-peers 4.3, 30
 cluster: {seed: 32, copy_ms_max: 4000, heal_at: 60000}
 story:

@@ -1,7 +1,9 @@
 scenario: >-
-  The leader dies before a server that was rewound has its WAL, and no other member may lead: that server starts alone, and follows the leader once it is back.
-source: a planted fault (a copy that is not consistent waits for ever)
-# It accepts no connection until then. The port is taken until the lease is over: else it would start as a standby of the leader.
+  The leader fails before a rewound server has received its WAL, and no other member is eligible.
+  The rewound server starts without an upstream and follows the leader once the leader returns.
+source: a mutation (a server that has not reached consistency waits forever)
+# The rewound server accepts no connections until the leader returns. Its port is in use until the
+# lease has expired, because it would otherwise start as a standby of the leader.
 cluster: {seed: 7, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, write_ms_max: 20, heal_at: 50000}
 story:
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

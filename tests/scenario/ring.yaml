@@ -1,5 +1,5 @@
 scenario: >-
-  Each of three hears only the one before it.
+  Each of three nodes receives messages from only one neighbor, in a ring.
 source: users-and-peers 4.3, 28
 cluster: {seed: 30, heal_at: 50000}
 story:

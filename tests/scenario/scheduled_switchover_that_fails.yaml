@@ -1,5 +1,5 @@
 scenario: >-
-  a scheduled switchover whose candidate cannot take over is carried out once, not again and again (P7)
+  A scheduled switchover whose candidate cannot take over is attempted once, not repeatedly (P7).
 source: surus sim --seed 1013897
 cluster:
   seed: 1013897

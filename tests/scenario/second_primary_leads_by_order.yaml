@@ -1,8 +1,10 @@
 scenario: >-
-  A member was a second primary on the timeline of the leader, which is lost. The operator lets it lead. When the old leader is back, all that it had acknowledged
-  there is reported as lost, and its data are not mixed with the others.
-source: found by looking for more ways to the loss of seed 1797978735821
-# As second_primary_on_the_leaders_timeline.yaml.
+  A member was a second primary with the same timeline ID as the leader, which has failed. The
+  operator makes that member the leader. When the old leader returns, all commits that it
+  acknowledged on that timeline are reported as lost, and its data is not mixed with that of the
+  other members.
+source: found by searching for other causes of the data loss in seed 1797978735821
+# The setup is the same as in second_primary_on_the_leaders_timeline.yaml.
 cluster: {adopts: running, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 12000, fault: {tag: {target: n2, tag: nofailover}}}

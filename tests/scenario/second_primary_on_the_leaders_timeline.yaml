@@ -1,8 +1,9 @@
 scenario: >-
-  The leader has lost its power in a pause, and a person promotes a standby by hand. The leader leads on when the pause is over, and begins the same timeline at
-  the same place. When it is lost again, the other one does not pass for a member that has its commits.
+  The leader loses power during a pause, and an operator promotes a standby manually. After the
+  pause, the leader continues and starts the same timeline at the same LSN. When it fails again, the
+  other server is not mistaken for a member that has the leader's commits.
 source: surus sim --seed 1797978735821 --nodes 3
-# It led on adopted data, and has not begun the timeline of its lease.
+# The leader ran on adopted data and has not started the timeline reserved with its lease.
 cluster: {adopts: running, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 12000, fault: {tag: {target: n2, tag: nofailover}}}
@@ -10,7 +11,7 @@ story:
   - {at_ms: 14000, fault: {power_cut: {target: n0, ms: 200}}}
   - {at_ms: 14500, fault: {pause: {ms: 4000}}}
   - {at_ms: 17800, fault: {promote_by_hand: {target: n1}}}
-  # It does not follow before the leader is lost.
+  # n1 does not follow the leader before the leader fails.
   - {at_ms: 19500, fault: {freeze: {target: n1, ms: 5000}}}
   - {at_ms: 22900, expect: {leader: n0, timeline: 2}}
   - {at_ms: 23000, fault: {power_cut: {target: n0, ms: 20000}}}

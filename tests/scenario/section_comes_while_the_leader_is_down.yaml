@@ -1,5 +1,7 @@
 scenario: >-
-  A primary whose cluster is to follow another one is stopped by its guard before it could step down; it leads once more, steps down in order, and others may lead after it.
+  A primary whose cluster is becoming a standby cluster is stopped by its guard before it can step
+  down. It becomes the leader once more and steps down cleanly, after which other members are
+  eligible.
 source: surus sim --seed 2005232
 cluster:
   seed: 2005232

@@ -1,9 +1,9 @@
 scenario: >-
-  The sites change places, and back while a switchover is under way and the other site is away.
+  The sites swap roles, and swap back while a switchover is in progress and the remote site is down.
 source: found by the simulator, seed 6191
-# The section makes a standby cluster of one whose leader is still about to hand over. Whoever leads has
-# to hold what was acknowledged until somebody has stood down; and the other site, which is behind and takes
-# no writes, is nothing to rewind to.
+# The standby_cluster section is added while the leader is still about to hand over. Every leader
+# must have all acknowledged commits until a primary has stepped down. The remote site is behind and
+# accepts no writes, so it must not be used as a rewind source.
 cluster:
   seed: 6191
   config: {ttl: 30, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, standby_cluster: {host: elsewhere, port: 5432}}

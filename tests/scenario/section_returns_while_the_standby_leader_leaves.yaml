@@ -1,7 +1,8 @@
 scenario: >-
-  The section is taken out, put back and taken out again while the standby leader leaves: meanwhile the other site is promoted.
-source: found by the simulator, clustered story 208039
-# What spoke for the promotion was judged under the configuration of before.
+  The standby_cluster section is removed, restored and removed again while the standby leader is
+  leaving standby mode. The remote site is promoted in the meantime.
+source: found by the simulator, clustered scenario 208039
+# The conditions for promotion were evaluated under the previous configuration.
 cluster:
   seed: 208039
   nodes: 3

@@ -1,8 +1,9 @@
 scenario: >-
-  The section is put back, and taken out again by a slip, before the primary has stood down; then it dies.
-source: found by random stories
-# What was acknowledged here binds whoever leads until the primary has stood down: a standby that is behind
-# is not promoted.
+  The standby_cluster section is restored, and removed again by mistake, before the primary has
+  stepped down. The primary then fails.
+source: found by random scenarios
+# Until the primary has stepped down, every leader must have the commits acknowledged at this site,
+# so a lagging standby is not promoted.
 cluster: {seed: 22078, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, standby_cluster: {host: elsewhere, port: 5432}}, look_ms_max: 200, heal_at: 33681}
 story:
   - {at_ms: 12000, fault: {sites_change: {ms: 6356}}}

@@ -1,7 +1,7 @@
 scenario: >-
-  In a pause the section of another site is written by a slip, and taken out again. The leader wrote all the time, so how far it was still bounds the next
-  decision.
-source: found by random stories
+  During a pause, the standby_cluster section is added by mistake and removed again. The leader
+  accepted writes throughout, so its WAL position still constrains the next leader election.
+source: found by random scenarios
 cluster:
   seed: 7
   nodes: 3

@@ -1,5 +1,6 @@
 scenario: >-
-  In a pause the leader's PostgreSQL ends, and that of a standby. Both stay down, as they may have been ended on purpose, and are started when the pause is over.
+  During a pause, PostgreSQL exits on the leader and on a standby. Both servers stay down because
+  they may have been stopped deliberately, and are started when the pause ends.
 source: ha-parity PA-6, PA-36, I-PA-1
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

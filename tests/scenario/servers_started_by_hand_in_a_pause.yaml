@@ -1,6 +1,7 @@
 scenario: >-
-  In a pause the leader's PostgreSQL ends, and that of a standby. A person starts both by hand: the leader leads on, and hands over when that is ordered, still in
-  the pause.
+  During a pause, PostgreSQL exits on the leader and on a standby, and an operator starts both
+  manually. The leader keeps its role and performs a requested switchover while the cluster is still
+  paused.
 source: ha-parity PA-14, PA-47, I-PA-1
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:

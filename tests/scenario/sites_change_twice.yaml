@@ -1,6 +1,6 @@
 scenario: >-
-  two sites change places twice within seconds: a member took WAL of the other site's new timeline, which our next
-  leader never saw; its own gets another number
+  Two sites swap roles twice within seconds. A member received WAL from the remote site's new
+  timeline, which the next local leader never saw. That leader's timeline gets a different ID.
 source: surus sim --seed 3122995 --clustered
 cluster:
   seed: 3122995

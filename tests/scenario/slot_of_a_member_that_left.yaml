@@ -1,5 +1,6 @@
 scenario: >-
-  A member is lost for good and removed. Its slot holds WAL for member_slots_ttl, and then goes.
+  A member fails permanently and is removed. Its slot retains WAL for member_slots_ttl and is then
+  dropped.
 source: ha-parity SL-5, SL-43
 cluster:
   seed: 4

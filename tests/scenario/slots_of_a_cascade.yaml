@@ -1,5 +1,6 @@
 scenario: >-
-  Two members stream from other replicas. No member streams by their slots on the leader, which keeps no WAL that they have.
+  Two members stream from other replicas. Their slots on the leader are unused, and the leader does
+  not retain WAL that they already have.
 source: ha-parity SL-4, SL-42
 cluster: {seed: 12, nodes: 5, heal_at: 40000}
 story:

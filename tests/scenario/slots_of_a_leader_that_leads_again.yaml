@@ -1,6 +1,7 @@
 scenario: >-
-  The only server with PostgreSQL is away for longer than the ttl. It comes back as a standby, leads again, and still has
-  the slot of its consumer: no other member led meanwhile.
+  The only node with PostgreSQL is down for longer than the ttl. It returns as a standby and becomes
+  the leader again. It still has its consumer's slot, because no other member was the leader in the
+  meantime.
 source: ha-parity SL-25, SL-48
 cluster:
   seed: 22

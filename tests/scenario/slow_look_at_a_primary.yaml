@@ -1,7 +1,8 @@
 scenario: >-
-  A primary that does not answer yet is not a standby leader.
+  A primary that is not responding yet is not treated as a standby leader.
 source: found by the simulator, seed 104702 of an earlier build
-# The cluster is to follow the other site again; a slow look has not said yet that PostgreSQL takes writes.
+# The cluster is configured to follow the remote site again. A slow poll has not yet reported that
+# PostgreSQL accepts writes.
 cluster: {seed: 89343, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, look_ms_max: 4000, start_ms_max: 3000, heal_at: 31791}
 story:
   - {at_ms: 12000, fault: {sites_change: {ms: 14249}}}

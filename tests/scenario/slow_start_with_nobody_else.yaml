@@ -1,5 +1,6 @@
 scenario: >-
-  The leader's PostgreSQL dies and starts slowly, longer than primary_start_timeout, while both replicas lag.
+  The leader's PostgreSQL crashes and takes longer than primary_start_timeout to start, while both
+  replicas lag.
 source: ha-parity PR-11, I-PR-2
 cluster:
   seed: 77

@@ -1,5 +1,6 @@
 scenario: >-
-  The section standby_cluster is taken out by a slip while the other site writes: nobody is promoted.
+  The standby_cluster section is removed by mistake while the remote site accepts writes. No member
+  is promoted.
 source: users-and-peers 4.3, 23
 cluster: {seed: 23, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 60000}
 story:

@@ -1,8 +1,8 @@
 scenario: >-
-  The standby leader declines an exchange that cannot be done while its PostgreSQL is stopped.
-source: a planted fault (a standby leader that was interrupted starts nothing)
-# It waits for the other site, which does not answer, before it starts the server, which would stay stopped if the
-# leader took for granted that one runs.
+  The standby leader rejects an impossible switchover while its PostgreSQL is stopped.
+source: a mutation (an interrupted standby leader does not start PostgreSQL)
+# Before starting PostgreSQL, the leader waits for the remote site, which is not responding. The
+# server would stay stopped if the leader assumed that it was running.
 cluster: {seed: 2130, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 40000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

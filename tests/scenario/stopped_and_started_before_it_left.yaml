@@ -1,7 +1,10 @@
 scenario: >-
-  The leader is told to stop while another member is cut off, and its daemon is killed before it has left.
-source: a planted fault (whoever stopped once is leaving for ever), clustered story 4872
-# It is started again, and belongs to those who stay.
+  The leader is asked to stop while another member is partitioned, and its daemon is killed before
+  it has left the cluster.
+source: >-
+  a mutation (a node that was once asked to stop is treated as leaving forever), clustered scenario
+  4872
+# The daemon is restarted and is treated as a remaining member.
 cluster:
   seed: 4872
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}

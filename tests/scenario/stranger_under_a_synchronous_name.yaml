@@ -1,7 +1,9 @@
 scenario: >-
-  Another cluster's server runs under a synchronous standby's name before the log counts on it.
+  A server of a different cluster runs under a synchronous standby's name before the Raft log
+  records that standby as synchronous.
 source: found by the simulator, seed 208203
-# The leader still shows the connection of the copy that lay there. Only the member knows whose data it has.
+# The leader still shows the replication connection of the replaced replica. Only the member itself
+# knows which cluster its data belongs to.
 cluster:
   seed: 208203
   nodes: 3

@@ -1,5 +1,6 @@
 scenario: >-
-  A suspended leader without synchronous standbys goes on for a moment, after the operator has named another leader; what it acknowledges then is not protected.
+  A suspended leader without synchronous standbys resumes briefly after the operator has chosen
+  another leader. The commits that it acknowledges then are not protected.
 source: surus sim --seed 2000520
 cluster:
   seed: 2000520

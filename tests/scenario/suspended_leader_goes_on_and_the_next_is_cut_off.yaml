@@ -1,5 +1,6 @@
 scenario: >-
-  What a suspended leader acknowledges in the moment in which it goes on is excused in asynchronous mode: the next change of leader is not judged by it.
+  In asynchronous mode, commits that a suspended leader acknowledges at the moment when it resumes
+  may be lost. They are not counted against the next leader change.
 source: surus sim --seed 1103220
 cluster:
   seed: 1103220

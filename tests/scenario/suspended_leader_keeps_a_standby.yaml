@@ -1,8 +1,10 @@
 scenario: >-
-  A suspended leader goes on when another one was chosen. With a quorum it could acknowledge what only a standby has that still streams from it.
+  A suspended leader resumes after another leader was elected. With quorum commit, it could
+  acknowledge commits that have reached only a standby that still streams from it.
 source: surus sim --seed 5000178
-# The work of n2 that hangs: to leave the leader that was lost, before its answer counts. It used to be chosen by
-# first, and was to follow the next leader then.
+# The operation that hangs on n2 is detaching from the lost leader, which must finish before n2's
+# report is counted. Previously, the report was used for the election first, and n2 was to follow
+# the new leader afterward.
 cluster:
   seed: 3
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: quorum}

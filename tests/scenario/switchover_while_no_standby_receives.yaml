@@ -1,5 +1,6 @@
 scenario: >-
-  No standby receives WAL when a switchover is ordered. It is given up: the leader leads on, also when they receive it again.
+  No standby is receiving WAL when a switchover is requested. The switchover is abandoned, and the
+  leader is unchanged even after streaming resumes.
 source: ha-parity SW-8, I-SW-1
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:

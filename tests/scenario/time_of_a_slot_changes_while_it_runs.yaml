@@ -1,5 +1,6 @@
 scenario: >-
-  A member is lost for good and removed. Its slot stays while member_slots_ttl is raised before the time is over, and goes when that is lowered again.
+  A member fails permanently and is removed. Its slot is kept when member_slots_ttl is raised before
+  it expires, and is dropped when the setting is lowered again.
 source: ha-parity SL-5, SL-43
 cluster:
   seed: 4

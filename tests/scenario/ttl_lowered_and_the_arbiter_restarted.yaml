@@ -1,7 +1,9 @@
 scenario: >-
-  The ttl is lowered from 30 to 2 seconds; then the leader's daemon is frozen and the arbiter restarted.
+  The ttl is lowered from 30 to 2 seconds. The leader's daemon is then frozen and the arbiter is
+  restarted.
 source: issue 14, P1 "PATCH ttl 30→2"
-# The new arbiter respects the lease for two seconds only: the guard must be bound to that before.
+# The new arbiter honors the lease for only two seconds, so the guard must already be using the
+# shorter ttl.
 cluster: {seed: 3, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:
   - {at_ms: 20000, expect: {leader: some, well: true}}

@@ -1,9 +1,9 @@
 scenario: >-
-  The ttl is lowered while the leader's daemon is frozen, and its guard learns of that when the shorter
-  lease is already over.
+  The ttl is lowered while the leader's daemon is frozen, and its guard learns of the change only
+  after the shorter lease has expired.
 source: found by the simulator, seed 7000386
-# A guard that is bound only then still needs its time to stop PostgreSQL: until the old ttl is over no other
-# may lead.
+# A guard that receives the shorter ttl so late still needs time to stop PostgreSQL. No other member
+# may become the leader until the old ttl has elapsed.
 cluster:
   seed: 7000386
   config: {ttl: 30, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}

@@ -1,4 +1,5 @@
-scenario: The ttl is raised from 2 to 30 seconds, and lowered again; that costs nothing.
+scenario: >-
+  The ttl is raised from 2 to 30 seconds and lowered again, without any disruption.
 source: issue 14, P1 "raising it must cost nothing"
 cluster: {seed: 5, config: {ttl: 2, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:

@@ -1,5 +1,6 @@
 scenario: >-
-  The ttl is raised, and the other server does not know it yet: it promises the leader to wait for the shorter one, and the leader counts on no more.
+  The ttl is raised, but the other server has not learned of it yet. That server promises to wait
+  for the shorter ttl, and the leader relies on no longer period.
 source: ha-parity FS-24, FS-25
 cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 100000, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:

@@ -1,6 +1,7 @@
 scenario: >-
-  In a pause the leader is lost, and both standbys are promoted by hand at the same position: they begin the same timeline. One is ordered to lead, and the
-  other one follows it when the pause is over, with none of its own commits.
+  The leader fails during a pause, and both standbys are promoted manually at the same LSN and start
+  the same timeline. The operator makes one of them the leader. The other follows it after the pause
+  and keeps none of its own commits.
 source: ha-parity PA-40, PA-54
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:

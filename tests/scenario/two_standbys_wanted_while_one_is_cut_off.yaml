@@ -1,7 +1,9 @@
 scenario: >-
-  Commits are to wait for two standbys instead of one, while one of them is cut off, and the leader dies: the other one leads.
-source: a planted fault (a quorum of standbys that lack what was acknowledged before)
-# The log may not yet say that both hold everything: the one that was cut off would lead by its own answer.
+  The number of synchronous standbys is raised from one to two while one standby is partitioned, and
+  the leader fails. The other standby becomes the leader.
+source: a mutation (the quorum includes standbys that lack previously acknowledged commits)
+# The Raft log must not yet record that both standbys have all commits. Otherwise the partitioned
+# standby could be elected on its own report alone.
 cluster: {seed: 7, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: quorum}, write_ms_max: 20, heal_at: 25000}
 story:
   - {at_ms: 12000, fault: {isolate: {target: n1, ms: 3000}}}

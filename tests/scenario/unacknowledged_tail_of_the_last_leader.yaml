@@ -1,6 +1,7 @@
 scenario: >-
-  a synchronous standby is promoted and stopped before that is recorded: the last leader's tail, which was
-  acknowledged to no client, does not keep it from leading again
+  A synchronous standby is promoted and is stopped before the promotion is recorded. The previous
+  leader's final WAL, which was never acknowledged to a client, does not prevent the standby from
+  becoming the leader again.
 source: surus sim --seed 5114897 --clustered
 cluster:
   seed: 5114897

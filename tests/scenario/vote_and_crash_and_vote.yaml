@@ -1,5 +1,5 @@
 scenario: >-
-  Voters die right after their votes, again and again: none votes twice in a term.
+  Voters repeatedly crash immediately after voting. No voter votes twice in a term.
 source: users-and-peers 4.3, 3
 cluster: {seed: 651, nodes: 5, flush_ms_max: 400, heal_at: 20000}
 story:

@@ -1,8 +1,9 @@
 scenario: >-
-  The leader's node stops while another, which is cut off, is replaced by a new machine.
+  The leader's node shuts down while another node, which is partitioned, is replaced by a new host.
 source: found by the simulator
-# A connection outlives the host at its other end: who is counted on to remain must have answered lately.
-# Else the last of three would be left with a voter that never comes back, and could decide nothing any more.
+# A connection can outlive the host at its other end, so a voter is counted as remaining only if it
+# has responded recently. Otherwise the last of three nodes would be left with a voter that never
+# returns, and could never reach a majority again.
 cluster: {seed: 35473, nodes: 3, config: {ttl: 5, loop_wait: 1, retry_timeout: 1}, stream_ms_max: 1500, copy_ms_max: 500, use_pg_rewind: false, heal_at: 19997}
 story:
   - {at_ms: 11095, fault: {isolate: {target: n1, ms: 3326}}}

@@ -1,7 +1,8 @@
 scenario: >-
-  The leader's node stops 50 ms after another was lost for good.
+  The leader's node shuts down 50 ms after another node has failed permanently.
 source: surus sim --seed 13021 --clustered
-# It was heard just before. Whoever remains has to answer after the request to give up the vote.
+# The failed node was reachable just before. The remaining voters must respond after the request to
+# give up the vote.
 cluster: {seed: 13021, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 1048576, synchronous_mode: true}, start_ms_max: 3000, heal_at: 18926}
 story:
   - {at_ms: 10635, fault: {isolate: {target: n2, ms: 3028}}}

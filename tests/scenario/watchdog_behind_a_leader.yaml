@@ -1,5 +1,6 @@
 scenario: >-
-  A leader with a watchdog is cut off, and stopped by its guard; the next one is suspended, and reset by the watchdog before another leads.
+  A leader with a watchdog is partitioned and is stopped by its guard. The next leader is suspended,
+  and the watchdog resets its host before another member takes over.
 source: ha-parity WD-10, I-WD
 cluster: {seed: 17, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 140000}
 story:

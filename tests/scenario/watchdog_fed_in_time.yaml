@@ -1,5 +1,6 @@
 scenario: >-
-  While nothing happens, a leader with a watchdog renews its lease in time, and no device resets it.
+  In a steady state, a leader with a watchdog renews its lease in time, and the watchdog never
+  resets the host.
 source: ha-parity WD-10
 cluster: {seed: 20, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:

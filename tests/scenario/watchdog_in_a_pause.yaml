@@ -1,5 +1,5 @@
 scenario: >-
-  In a pause the watchdog of a leader that is cut off, and then suspended, resets nothing.
+  During a pause, the watchdog does not reset a leader that is partitioned and then suspended.
 source: ha-parity PA-15, WD-12, I-WD
 cluster: {seed: 18, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 140000}
 story:

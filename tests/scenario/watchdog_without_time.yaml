@@ -1,5 +1,5 @@
 scenario: >-
-  A ttl of 5 s leaves no time for a watchdog: a leader that is cut off for 2 s leads on.
+  A ttl of 5 s is too short for a watchdog. A leader that is partitioned for 2 s remains the leader.
 source: ha-parity WD-1, WD-10
 cluster: {seed: 21, watchdog: true, config: {ttl: 5, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:

@@ -1,5 +1,7 @@
 scenario: >-
-  A leader with a watchdog gets a ttl that leaves no time for the device, which is closed: the leader leads on, and its guard stops it when it is cut off.
+  The ttl of a leader with a watchdog is lowered until it is too short for the watchdog, and the
+  device is closed. The leader keeps its role, and its guard stops PostgreSQL when it is
+  partitioned.
 source: ha-parity WD-1, WD-10, I-WD
 cluster: {seed: 19, watchdog: true, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 100000}
 story:

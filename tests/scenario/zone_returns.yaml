@@ -1,5 +1,5 @@
 scenario: >-
-  A zone with the old leader returns: the new one stays.
+  The zone that contains the old leader returns. The new leader keeps its role.
 source: users-and-peers 4.3, 37
 cluster: {seed: 34, nodes: 5, heal_at: 60000}
 story:
