@@ -1,4 +1,4 @@
-//! Conditions on this host that contradict the configuration: missing programs, other data, ports in use.
+//! Checks the configuration against this host: missing programs, foreign data and ports in use.
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
 use surus_pure::problem::Problem;
 
-/// Collects faults, each with the place of its key in the files that `config` came from.
+/// Collects validation errors, each with the file and line of its configuration key.
 struct Host {
     parts: Vec<(String, String)>,
     source: Arc<str>,
@@ -45,7 +45,8 @@ impl Host {
     }
 }
 
-/// Finds conditions on this host, except ports in use, that would keep `config` from working.
+/// Returns the problems on this host that would prevent `config` from working. Ports are checked
+/// separately by [`check_ports`].
 pub fn check_host(config: &Config) -> Vec<Fault> {
     let mut host = Host::new(config);
     check_creatable(&mut host, "raft.data_dir", &config.raft.data_dir);
@@ -75,10 +76,10 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
     host.faults
 }
 
-/// Finds the settings and rules that the PostgreSQL on this host refuses.
+/// Returns the settings and authentication rules that the installed PostgreSQL rejects.
 ///
 /// # Errors
-/// The check could not be run.
+/// Returns an error if the check could not be run.
 pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
     let mut host = Host::new(config);
     for (key, reason) in settings::refused(config)? {
@@ -87,36 +88,37 @@ pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
     Ok(host.faults)
 }
 
-/// The certificates between nodes, by the files that `raft.tls` names, as they are now.
+/// Loads the peer certificates from the files named in `raft.tls`.
 ///
 /// # Errors
-/// They cannot be used, or the node's own does not count at this time.
+/// Returns an error if the files are unusable or this node's certificate is not currently valid.
 pub fn raft_pki(config: &Config) -> Result<Pki, Fault> {
     let (pki, in_time) = read_pki(config)?;
     in_time.map(|()| pki)
 }
 
-/// As [`raft_pki`]. A node whose certificate has ended runs all the same: others may not need one, and its PostgreSQL
-/// is of more use with its daemon than without.
+/// Like [`raft_pki`], but only logs an expired certificate. The node still starts, because its
+/// peers may not require a certificate and PostgreSQL is better off with a running daemon.
 ///
 /// # Errors
-/// The files cannot be used.
+/// Returns an error if the files are unusable.
 pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
     let (pki, in_time) = read_pki(config)?;
     in_time.unwrap_or_else(|fault| tracing::error!(%fault, "the certificate between nodes"));
     Ok(pki)
 }
 
-/// The certificates, and whether the node's own counts at this time.
+/// Returns the certificates and the result of checking the validity period of this node's
+/// certificate.
 fn read_pki(config: &Config) -> Result<(Pki, Result<(), Fault>), Fault> {
-    // The sentence names its key.
+    // The message already contains the configuration key.
     let fault = |key: &str, why: Problem| Fault::new(&Host::new(config).place(key), "", why);
     let pki = Pki::of(config).map_err(|Flaw { key, problem }| fault(key, problem))?;
     let in_time = pki.check_time(UnixTime::now());
     Ok((pki, in_time.map_err(|why| fault("raft.tls.certfile", why))))
 }
 
-/// Finds configured ports that are in use, and addresses that are not this host's.
+/// Returns an error for each configured port that is in use and each address that is not local.
 pub fn check_ports(config: &Config) -> Vec<Fault> {
     let mut host = Host::new(config);
     check_port(&mut host, "restapi.listen", &config.restapi.listen);
@@ -190,7 +192,8 @@ fn check_programs(host: &mut Host, postgresql: &Postgresql) {
     }
 }
 
-/// Checks that a data directory is absent, empty, or complete and of the programs' version.
+/// Checks that the data directory is absent, empty, or complete and of the same major version as
+/// the PostgreSQL binaries.
 fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
     let key = "postgresql.data_dir";
     let dir = &postgresql.data_dir;
@@ -223,7 +226,7 @@ fn check_data_dir(host: &mut Host, postgresql: &Postgresql) {
     }
 }
 
-/// True for a directory with only dot files and `lost+found`.
+/// Returns true if the directory contains only dot files and `lost+found`.
 fn is_empty(dir: &Path) -> bool {
     std::fs::read_dir(dir).is_ok_and(|all| all.flatten().all(|entry| is_not_data(&entry.path())))
 }
