@@ -1,5 +1,5 @@
-//! Free space for a copy or a rewind, checked before anything is changed: one that finds the disk
-//! full half-way leaves less than there was.
+//! Checks free disk space before a base backup or a rewind. The check runs before any change,
+//! because running out of space midway leaves the node without usable data.
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,22 +14,23 @@ use crate::postgres::client::session::Session;
 use crate::postgres::{Connection, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Free bytes required besides a copy's own size, or alone where that is unknown: WAL is written
-/// while a copy or a rewind runs.
+/// Free bytes required in addition to the size of the backup, for WAL that is written during the
+/// backup or rewind. If the size is unknown, only this amount is required.
 const ROOM_MIN: u64 = 64 * MB;
 const MB: u64 = 1024 * 1024;
-/// Limit for the source to answer with its size, for which it reads that of every file.
+/// Timeout for the size query, during which the source server has to stat every file.
 const SIZE_MAX: Duration = Duration::from_secs(15);
-/// Magic numbers of ZFS, btrfs and bcachefs: they may compress, so that the size of files says
-/// little.
+/// Magic numbers of ZFS, btrfs and bcachefs. These file systems may compress data, so file sizes do
+/// not predict disk usage.
 const COMPRESSING: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
 /// Suffixes under which a data directory is moved aside.
 const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap", "unknown"];
-/// Size of the default tablespaces only: others may lie on other disks.
+/// Queries the size of the default tablespaces only, because other tablespaces may be on other
+/// disks.
 const SIZE: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
     FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
 
-/// A directory that was moved aside and is still there.
+/// A data directory that was moved aside and still exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
     /// Path of the directory.
@@ -39,13 +40,13 @@ pub struct Kept {
 }
 
 impl Server {
-    /// Refuses when the data directory's disk has no room for `size` more bytes (`None`: unknown,
-    /// only the minimum is required). `replaced`: the present content is removed first and counts
-    /// as free.
+    /// Checks that the data directory's file system has space for `size` more bytes. If `size` is
+    /// `None`, only the minimum is required. If `replaced` is true, the current contents will be
+    /// removed first and are counted as free space.
     ///
     /// # Errors
-    /// The free and the required size, and the directories that were moved aside and may be
-    /// removed. A disk that cannot be read is no reason to refuse.
+    /// Returns an error that lists the available space, the required space and the moved-aside
+    /// directories that can be removed. A failure to query the file system is only logged.
     pub async fn has_room(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
         let server = self.clone();
         blocking(move || server.look_for_room(size, replaced)).await?
@@ -72,8 +73,8 @@ impl Server {
         }
     }
 
-    /// Refuses when the disk of the directory `dir` has no room for `size` more bytes. Where it is not
-    /// the data's own, a tenth stays free: others live there.
+    /// Checks that the file system of `dir` has space for `size` more bytes. Unless `is_own` marks
+    /// it as the data directory's file system, 10% is reserved for other users.
     pub(crate) fn has_room_beside(
         &self,
         dir: &Path,
@@ -91,15 +92,16 @@ impl Server {
         }
     }
 
-    /// Bytes that are freed with the data directory, without those set aside inside it.
+    /// Returns the bytes that removing the data directory frees, excluding the moved-aside
+    /// directories inside it.
     fn goes(&self, kept: &[Kept]) -> u64 {
         let inside = kept.iter().filter(|one| one.path.starts_with(&self.data_dir));
         let stays = inside.map(|one| one.bytes).sum();
         bytes_in(self.files(), &self.data_dir).saturating_sub(stays)
     }
 
-    /// Free bytes for unprivileged accounts on the disk of the data directory (of its parent, where
-    /// it is absent), and whether its file system may compress.
+    /// Returns the bytes available to unprivileged users on the file system of the data directory
+    /// (or its nearest existing ancestor), and whether that file system may compress data.
     fn free(&self) -> io::Result<(u64, bool)> {
         let dir = self.data_dir.ancestors().find(|dir| self.files().is_there(dir).unwrap_or(false));
         let dir = dir.unwrap_or(Path::new("/"));
@@ -111,7 +113,7 @@ impl Server {
         })
     }
 
-    /// Directories that were moved aside, the largest first. Blocks.
+    /// Returns the moved-aside directories, largest first. This call blocks.
     pub fn set_aside_here(&self) -> Vec<Kept> {
         let weighed = |path: PathBuf| Kept { bytes: bytes_in(self.files(), &path), path };
         let mut kept: Vec<Kept> = self.moved_aside(is_suffix).into_iter().map(weighed).collect();
@@ -119,8 +121,8 @@ impl Server {
         kept
     }
 
-    /// Paths of the directories that were moved aside, beside the data directory and inside, whose
-    /// names end as wanted.
+    /// Returns the moved-aside directories next to and inside the data directory whose suffix
+    /// satisfies `wanted`.
     pub(crate) fn moved_aside(&self, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
         let real = self.files().at(&self.data_dir, || fs::canonicalize(&self.data_dir));
         let real = real.unwrap_or_else(|_| self.data_dir.clone());
@@ -142,7 +144,7 @@ impl Server {
     }
 }
 
-/// `.diverged`, `.diverged.2`, …
+/// Returns true for a move-aside suffix such as `.diverged` or `.diverged.2`.
 pub(crate) fn is_suffix(text: &str) -> bool {
     let mut parts = text.split('.');
     let (first, word, number) = (parts.next(), parts.next(), parts.next());
@@ -170,11 +172,13 @@ fn no_room(dir: &Path, free: u64, needed: u64, kept: &[Kept]) -> Problem {
     )
 }
 
-/// Bytes of a server's default tablespaces; `None` where it does not answer in time.
+/// Returns the size of a server's default tablespaces in bytes, or `None` if the query fails or
+/// times out.
 pub async fn size_of(to: &Connection) -> Option<u64> {
     let ask = async {
         let session = Session::open_patient(to, "Surus size").await?;
-        // Else the source goes on reading for a node that has given up.
+        // Without a statement timeout, the source would continue the query after this node has
+        // given up.
         session.run(&format!("SET statement_timeout = {}", SIZE_MAX.as_millis())).await?;
         session.value(SIZE).await
     };
@@ -195,7 +199,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::listening;
 
-    /// The limit of other sessions ends before a large source has looked at all its files.
+    /// The usual statement timeout would expire before a large source has checked all of its files.
     #[tokio::test]
     async fn a_large_source_has_time_to_say_its_size() {
         let (listener, to) = listening().await;
@@ -249,7 +253,7 @@ mod tests {
         assert!(fits(free - tenth * 3 / 2, false));
     }
 
-    /// Blocks are about four thousand times fewer: no copy would find room.
+    /// A block count is about 4,000 times smaller, so every base backup would be refused.
     #[test]
     fn free_room_is_counted_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -258,7 +262,7 @@ mod tests {
         assert!(free / 8 > room.f_bavail, "{free} of {} blocks", room.f_bavail);
     }
 
-    /// Else a copy would begin for which there is no room.
+    /// Otherwise a base backup would start without enough free space.
     #[test]
     fn what_was_set_aside_inside_does_not_go_with_the_data() {
         let dir = tempfile::tempdir().expect("a directory");
